@@ -18,7 +18,8 @@ pub(super) struct ContentEvents {
 }
 
 impl ContentEvents {
-    /// Whether events wait here. The engine must not sleep then, since no channel would wake it for them.
+    /// Whether events wait here. The engine must not sleep then, since no channel would wake it for them. While the
+    /// disk is full, the loop rests without asking this, so it does not spin.
     pub(super) fn has_rest(&self) -> bool {
         !self.held.is_empty()
     }
@@ -40,7 +41,9 @@ impl ContentEvents {
         while self.held.len() < HELD_MAX {
             match receive()? {
                 // Progress reports and the ends of other hosts' offers keep coming although the engine asks for
-                // nothing, so they would fill the queue. The engine only notes them in memory.
+                // nothing, so they would fill the queue. The engine only notes them in memory. An end may overtake held
+                // events: it only makes its content a candidate for the sweep of staging, which checks for itself
+                // whether that is needed.
                 event @ (ContentEvent::Transfers(..) | ContentEvent::Over(_)) => {
                     return Some(event);
                 }

@@ -26,15 +26,20 @@ impl Engine {
             // goes on sending with reserved space, or it would lose its lock with changes unsent.
             Halt::NoSpace => self.is_stalled(),
             Halt::OnReserve => self.waits_for_space() && !self.is_stalled(),
+            // The log has an entry that only a later version understands.
             Halt::OldVersion => self.cluster.unsupported.is_some(),
+            // The digest of this node's agreed tree differs from the majority's.
             Halt::Outvoted => self.cluster.comparison.is_outvoted(),
             Halt::Paused => self.cluster.pause.is_on(),
+            // This node is too far behind for the log, needs the whole state of another one, and could not take it
+            // over.
             Halt::StateRefused => self.state_trouble().is_some(),
             Halt::Replaying => !self.is_live(),
             Halt::ComparingFiles => is_asking && !has_existing_files,
             Halt::Recovering => self.is_recovering(),
             // A folder that is new to this node is *adopted*: its files are matched with the log. Nothing is placed
-            // before the scan has found them, or equal files would be fetched needlessly.
+            // before the scan has found them, or equal files would be fetched needlessly. `Scanning` holds then too,
+            // but does not stop placing.
             Halt::AdoptionScan => self.lifecycle.adoption.is_some() && !self.has_scanned(),
             Halt::Scanning => !self.has_scanned(),
             Halt::FolderMode => self.awaits_folder_mode(),

@@ -116,6 +116,8 @@ impl InvariantCheck {
         if self.needs_tick && engine.deadline().is_none() {
             return Err("nothing will wake the engine for the next step of a row".to_owned());
         }
+        // Once nothing has changed for many ticks, this reports waits that form a circle, or wait for work that nobody
+        // will do.
         self.standstill.check(engine)
     }
 
@@ -170,8 +172,9 @@ impl Engine {
         }
         for (id, _) in self.tables()?.page(None, CHECKED_MAX)? {
             let Some(row) = self.row(id)? else { continue };
-            // If a directory above has left its place and is not marked as missing, nothing will decide about this row.
-            // A row without `seen` is known to be gone, so it needs no such decision.
+            // If a directory above has left its place and is not marked as missing (awaited at a new place, and else
+            // deleted), nothing will decide about this row. A row without `seen` is known to be gone, so it needs no
+            // such decision.
             if let Some(lost) = self.abandoned_by(&row)?
                 && row.seen.is_some()
             {
@@ -195,11 +198,14 @@ impl Engine {
     }
 
     /// Checks that the rows that are marked as in flight are exactly those of the proposal in flight, or of the one
-    /// that the former run left undecided. Any other row would wait for an outcome that never comes.
+    /// that the former run left undecided. Any other row would wait for an outcome that never comes. The rows of a
+    /// refused proposal do not count: they are compared anew at once, although it may yet commit.
     fn broken_flight(&self) -> Option<String> {
         let flights = self.outbound.in_flight.iter().flat_map(|in_flight| &in_flight.flights);
         let rows = flights.filter_map(|flight| match flight {
+            // `Name` proposes only the rename of a row, whose content follows later.
             Flight::Row(row) | Flight::Name(row) => Some(row),
+            // A client's write, or an operation whose outcome no row awaits, such as housekeeping or a part of a cut.
             Flight::Api(_) | Flight::Forgotten => None,
         });
         let former = self.outbound.former.iter().flat_map(|note| note.rows.iter().flatten());
@@ -215,6 +221,7 @@ impl Engine {
         // A file that the log has deleted may have no path any more, or one that leads to another file.
         let is_deleted =
             matches!(item, PendingItem::File(id) if self.index.resolve(&path)? != Some(id));
+        // `why` adds the path that the work waits for, so `with_object` has to add it here too.
         Ok(is_deleted || self.pending_at(&path)?.contains(&self.with_object(item, why.clone())?))
     }
 
@@ -234,7 +241,8 @@ impl Engine {
             return Ok(Some("it is below itself"));
         }
         // A flush promises that the log has all local changes. It may leave one out only if that needs a person, such
-        // as a held deletion, which its answer then names.
+        // as a held deletion, which its answer then names. `is_unsettled` leaves out a row that is only in quarantine,
+        // which is not known to have a change.
         if self.pending.is_unsettled(id)
             && !needs_person
             && self.flush_rule(id) == FlushRule::Passes
@@ -254,7 +262,8 @@ impl Engine {
         let awaits_event = match self.pending.reason(id) {
             // The log or the content worker will send an event.
             Some(Wait::InFlight | Wait::Offered | Wait::Queued(Some(Blocker::Content))) => true,
-            // The outbox goes on when the proposal in flight has its outcome, or when the halt ends.
+            // The outbox goes on when the proposal in flight has its outcome, or when the halt ends. Whatever ends a
+            // halt has to wake the engine itself; that is not checked here.
             Some(Wait::Queued(_)) => {
                 self.outbound.in_flight.is_some() || !self.may(Activity::Propose)
             }
@@ -272,12 +281,15 @@ impl Engine {
         if row.parent == LocalId::QUARANTINE && !is_unplaced && self.pending.reason(id).is_none() {
             return Ok(Some("to leave quarantine".to_owned()));
         }
-        // Two kinds of rows are compared later without being pending: those in a directory that stands for another one
-        // of the log now, before the next proposal, and those of a service, by its next cut.
+        // Two kinds of rows are compared later without being pending. Those of a service are compared by its next cut.
+        // And when the row of a directory gets another file of the log as its base, or loses it, the rows below have
+        // moved in the log's terms; they are compared before the next proposal. This check does not work out which rows
+        // those are, so any such directory in `renamed` exempts all.
         let is_exempt = !self.sightings.renamed.is_empty()
             || self.path_of_row(id)?.is_some_and(|path| self.cuts.may_find_changes(&path));
-        // The first scan may have failed to reach the row, and `status` then lists a path as left out. A row without a
-        // path is below a directory in quarantine, which is listed when it returns.
+        // The first scan may have failed to reach the row, and `status` then lists a path as left out. Again, any such
+        // path exempts all rows. A row without a path is below a directory in quarantine, which is listed when it
+        // returns.
         let is_unreached = !self.sightings.left_out.is_empty() || self.path_of_row(id)?.is_none();
         // A file that is queued to be placed, or a row with a reason to wait, is not forgotten.
         if is_exempt || is_unreached || is_unplaced || self.pending.reason(id).is_some() {

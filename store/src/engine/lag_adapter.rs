@@ -39,12 +39,15 @@ impl Engine {
             // A rule `writer` alone, with neither a lock nor a record of a service, is no service: no host takes it
             // over, so there is no loss to measure. Either is enough, since an older supervisor makes no record.
             if writer.lock.is_some() || record.is_some() {
+                // The watcher looks for open files that the service has written, and passes over those last modified
+                // before its turn. Without a recorded turn, only writes from now on count.
                 let turn = record.and_then(|record| record.turns.last());
                 let began_ms = || turn.map_or_else(|| self.wall_now_ms(), |turn| turn.began_ms);
                 let own_since_ms = own.contains(&directory).then(began_ms);
                 services.push(Service { directory, own_since_ms });
             }
         }
+        // True if the services that this host writes, or their turns, have changed.
         if self.lags.follow(services, self.lag_moment()) {
             // Only a writer measures unsent changes, so other hosts do not pay for a list of the changed rows.
             self.pending.list_changes(!self.lags.own().is_empty());
@@ -84,7 +87,8 @@ impl Engine {
         }
         for id in self.pending.take_changed() {
             if self.with_lags(|lags, view| lags.review_unsent(id, view))? {
-                // The row can cease to be unsent without a further change of its pending work.
+                // The row is unsent only because of an ended snapshot. Dropping that changes no pending work, so
+                // without another review the row would stay unsent for ever.
                 self.pending.list_again(id);
             }
         }
@@ -107,13 +111,16 @@ impl LagView for Engine {
         let snapshots = &self.contents.snapshots;
         let is_unsent = match self.pending.reason(id) {
             // Under `open=skip`, the look at an open lock file never ends. An empty file has no data to lose, and must
-            // not count as a lag that grows for ever.
+            // not count as a lag that grows for ever. A file with bytes does count, since a failover would lose them.
+            // So does a row without a file, which may be an unsent deletion.
             Some(Wait::Look { .. }) => self.seen_stat(id)?.is_none_or(|stat| stat.size > 0),
             // `is_unsettled`: the row has pending work for a change that the log may lack. A row whose snapshot is no
             // longer on offer (`has_ended`) may have none and yet be unsent; its lag would vanish.
             _ => self.pending.is_unsettled(id) || snapshots.has_ended(id),
         };
-        // A snapshot is a copy of a file that keeps changing, which is offered in its place.
+        // A snapshot is a copy of a file that keeps changing, which is offered in its place. The carrier tells when the
+        // version on its way was read; after its commit, the lag counts from then. An ended snapshot comes first,
+        // because only that answer has the row reviewed again.
         Ok(is_unsent.then(|| match self.pending.offer(id) {
             _ if snapshots.has_ended(id) => Carrier::EndedSnapshot,
             Some(offer) if snapshots.is_on_offer(id) => Carrier::Snapshot(offer.ticket),
@@ -131,6 +138,8 @@ impl LagView for Engine {
     }
 
     fn lacking_count(&self) -> usize {
+        // *Unplaced* files are queued to be written. *Outdated* ones are not, because an undecided change of this disk
+        // is in their way.
         self.inbound.unplaced.all().len() + self.inbound.outdated.all().len()
     }
 
@@ -145,6 +154,8 @@ impl LagView for Engine {
             // A deleted file has no record, so the newest entry stands in for that of its deletion.
             let made =
                 self.index.record(id)?.map_or(self.index.position().index, |record| record.made());
+            // `since` may be far too early: it is zero for files that a start or a state transfer has queued. `made`
+            // misses a later rename or change of attributes. So the later one is the better guess.
             visit(id, &self.paths_of_item(PendingItem::File(id))?, since.max(made).get());
         }
         Ok(())

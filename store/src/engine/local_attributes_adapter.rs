@@ -55,9 +55,9 @@ impl Engine {
         let own: Vec<_> = self.lags.own().iter().map(|(directory, _)| directory.clone()).collect();
         let is_live = self.is_live();
         let rules = self.index.rules();
-        // The finding of a service that has moved away stays while the service exists, as a record of what was dropped.
-        // Not so for the turns that a start replays: those were searched by the run that had them.
-        // Without `is_live`, a long-past turn would be searched again, in files that another writer has made.
+        // The search of a service that has moved away stays while the service exists, as a record of what was dropped.
+        // It begins no new walk, but finishes one that is under way. Each turn that a start replays begins such a walk.
+        // So without `is_live`, a long-past turn would be searched again, in files that another writer has made.
         let stays =
             |directory: &RelPath| is_live && rules.writers().any(|(path, _)| path == *directory);
         self.service_attributes.search.follow(&own, stays);
@@ -94,7 +94,7 @@ impl Engine {
     }
 
     /// Reads the attributes of a symlink that was examined. It has none that the log could have, so nothing else reads
-    /// them.
+    /// them. After a failed read, the finding stays as it is.
     pub(super) fn note_symlink_attributes(&mut self, dir: &Dir, name: &Name, stat: &Stat) {
         if self.service_attributes.search.is_searching()
             && let Ok((found, _)) = dir.user_attributes(name, stat)
@@ -110,6 +110,7 @@ impl Engine {
             return;
         }
         for touch in touched {
+            // The paths that the finding names as examples are then read again, since one may be gone.
             touch.path.iter().chain(&touch.from).for_each(|path| search.changed(path));
             // A rename is no reason for the engine to read attributes, least of all below a directory, so the new path
             // is walked. Only a cut has read all that it renames.
@@ -200,8 +201,9 @@ impl Engine {
     /// Whether the finding of a service belongs in the log, where it is a problem. It does not if the service is
     /// removed, accepts the loss by a rule, or keeps the behaviour of a former version.
     fn logs_attributes_of(&self, directory: &RelPath) -> bool {
-        // `reports_attributes` is false for the rule and for the former version's `defaults`. There, a report would
-        // raise a problem that the admin has accepted, or one that a mere upgrade has caused.
+        // `reports_attributes` is false under `attributes=drop`, and where the rule `defaults` keeps a service on the
+        // behaviour of the version that set it up. A report would raise a problem that the admin has accepted, or one
+        // that a mere upgrade has caused.
         self.index.rules().reports_attributes(directory, self.index.level())
             && self
                 .index
@@ -210,7 +212,8 @@ impl Engine {
                 .is_some_and(|service| service.order != ServiceOrder::Removed)
     }
 
-    /// The findings that are no problems, because their services keep the behaviour of a former version.
+    /// The findings that do not go into the log, although no rule accepts the loss: their services keep the behaviour
+    /// of a former version, or are removed.
     pub(super) fn attribute_notices(&self) -> impl Iterator<Item = String> {
         let findings = self.service_attributes.search.findings();
         let unreported = findings.filter(|(directory, _)| {

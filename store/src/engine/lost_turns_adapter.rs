@@ -39,7 +39,10 @@ impl EntryView for Engine {
         // replicated.
         let mut attached = None;
         if stat.kind != Kind::Symlink {
+            // With `None`, the record lists the entry as unreadable and keeps no file for it, so the export can tell
+            // that it is missing.
             let Ok((found, _)) = self.disk.folder.attributes_at(path) else { return Ok(None) };
+            // The user attributes and ACLs, as far as they would fit into the log.
             attached = Some(self.with_lists(found).kept);
         }
         let attributes = self.seen(*stat, None, None).with(attached).attributes();
@@ -58,6 +61,7 @@ impl Engine {
 
     /// Records the turns that this host has just lost. It has to be called before any of their files is put back.
     pub(super) fn follow_lost_turns(&mut self) -> Result<(), Fatal> {
+        // Rules and turns know this node by its name in the list of members.
         let node = self.writer_name().to_owned();
         let lost = self.lost_turns.follow(&node, self.index.services(), self.index.rules());
         // A folder that is new to this node is not the one in which the service ran.
@@ -86,7 +90,8 @@ impl Engine {
                     );
                 }
             }
-            // This syncs the kept files, and keeps a restart from applying the takeover again.
+            // The checkpoint syncs the kept files. It also keeps a restart from applying the takeover again, when the
+            // directory is no longer as the service left it.
             self.lifecycle.unsynced.insert_all();
             self.checkpoint_within(0);
         }
@@ -122,6 +127,7 @@ impl Engine {
         let report = || {
             let mut turns = self.recorded_turns()?;
             turns.retain(|turn| turn.directory == request.directory);
+            // This counts the changes that were set aside, and on `Discard` also deletes their files.
             let set_aside = self.review_sets(request)?;
             // A record may be the only copy of the lost writes, so a mere listing must leave it.
             if let (LostAction::Discard, Some(records)) = (request.action, self.turn_shelf()?) {

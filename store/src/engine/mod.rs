@@ -67,9 +67,10 @@
 //! The one exception is the merge of two directories (`inbound/swaps.rs`). A program here has made a directory at a
 //! name to which the log has renamed another one. Sending the new directory would achieve nothing: the log would answer
 //! that it is the renamed one, which has a row already, so it would stay new and be sent again and again. It therefore
-//! waits until placing has brought the renamed directory to the name, and moved the new one's entries into it. If that
-//! placing waits for a blocked change in the outbox, which may need the new directory, the wait could close a cycle.
-//! Then the new directory does not wait, and is sent as a conflict copy.
+//! waits until placing has brought the renamed directory to the name, and moved the new one's entries into it. But the
+//! renamed directory may have a local change of its own, which comes before its placing. If that is blocked in the
+//! outbox, it may need the new directory in the log, as a move into it does, and the wait would close a cycle. Then the
+//! new directory is sent as a conflict copy, which the log takes for a directory of its own, under another name.
 //!
 //! The engine's tests and the simulated folder run the checks of `invariants` after every pass.
 

@@ -30,6 +30,7 @@ impl Engine {
         &mut self,
         hand_over: impl FnOnce(&mut Self) -> Result<(), Fatal>,
     ) -> Result<(), Fatal> {
+        // This measures the free space, so it comes first: `ending_pass` and the cuts go by the result.
         let is_full = self.has_to_stall();
         self.follow_threads()?;
         // The index cannot be used any more after a failed write, so nothing is placed or proposed on a full disk.
@@ -45,7 +46,9 @@ impl Engine {
 
     /// Takes up the work that others wait for: readers, writes into databases, patches, and the pauses of services.
     fn follow_threads(&mut self) -> Result<(), Fatal> {
+        // Deletions of snapshots that were asked for on a full disk.
         self.ending_pass()?;
+        // Clients that read the bytes of a version.
         self.readers_pass()?;
         self.end_database_writes(Duration::ZERO)?;
         self.end_patch_jobs(Duration::ZERO)?;
@@ -61,9 +64,11 @@ impl Engine {
         // Reads need only the index, so they do not wait for the disk.
         self.answer_applied_reads()?;
         // A new cluster of one is about to reach the newest level. Requests wait for that, since they may depend on it.
+        // Such requests all begin with a fresh read, so holding back the reads is enough.
         if !self.is_raising_alone() {
             self.ask_for_reads();
         }
+        // Tells the watcher, once, to report databases while they are open, since one may never be closed.
         self.watch_databases();
         // Nothing must be placed beneath a new mount, or put into the history while it is mounted.
         self.mounts_pass()?;
@@ -92,13 +97,17 @@ impl Engine {
     fn work_in_background(&mut self) -> Result<(), Fatal> {
         self.owners_pass()?;
         self.holds_pass()?;
+        // Files with the temporary names of rpm are replicated after all once they have lasted.
         self.rpm_names_pass()?;
         self.tick()?;
         // The tick places files too, so ignored files may have a directory to go back to.
         self.bring_ignored_home()?;
+        // The agreed state, for nodes that are too far behind for the log.
         self.send_pages()?;
+        // Copies old versions into clients' new files. Restores wait for those, so they follow.
         self.fill_drafts()?;
         self.restores_pass()?;
+        // Keeps in the history the last replicated version of files that have become ignored.
         self.copy_last_versions()?;
         self.folder_check_pass()
     }
@@ -111,12 +120,15 @@ impl Engine {
         self.save_carried();
         self.flush_journal()?;
         self.report_progress()?;
+        // Restores the files that were deleted before a rejected hold began, and answers the person.
         self.rejections_pass()?;
         self.flushes_pass()?;
         self.path_reports_pass();
         self.peer_status_pass()?;
         self.directory_times_pass()?;
         self.lags_pass()?;
+        // Drops the records of rows without work. Until here they keep their age, so work that ends and begins again
+        // within a pass still counts as old.
         self.pending.end_pass();
         // Last, because a wait is over only when the directories have their times.
         self.waits_pass()
@@ -130,6 +142,8 @@ impl Engine {
         self.refuse_writes_without_space();
         self.give_up_reads(&Answer::NoSpace);
         self.give_up_flushes(&Answer::NoSpace);
+        // A person may decide a hold on a full disk too, and needs an answer. That changes only rows, and the index
+        // keeps its changed pages in memory meanwhile. No restore begins, since writes are halted.
         self.holds_pass()?;
         self.rejections_pass()?;
         self.answer_change_polls();

@@ -46,7 +46,8 @@ pub(in crate::engine) enum PeerMessage {
     Sum(StateDigest),
     /// A question to the other node, for example for its status. [`crate::engine::cluster::peer_requests`] lists them.
     Ask {
-        /// The version of the request's format.
+        /// The version of the request's format. Added fields leave it as it is. A request of another version is
+        /// answered with `Unknown`, since it might be misread.
         version: u8,
         /// The number that the response repeats.
         number: u64,
@@ -55,7 +56,7 @@ pub(in crate::engine) enum PeerMessage {
     },
     /// The response to an [`Self::Ask`].
     Tell {
-        /// The version of the response's format.
+        /// The version of the response's format. A response of another version is dropped.
         version: u8,
         /// The number of the request.
         number: u64,

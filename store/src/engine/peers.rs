@@ -46,7 +46,11 @@ impl Engine {
     /// - The answer to an approval or rejection of another node's hold is read. Such a decision is sent only once, so
     ///   its outcome would otherwise stay unknown.
     ///
-    /// Other messages may lead to writes. They are dropped, and their senders repeat them.
+    /// The questions include orders. A decision about a hold changes rows only in memory until there is space. An order
+    /// to pause is written to a small file, and a failure of that ends the daemon.
+    ///
+    /// Other messages may lead to writes, and are dropped. State transfers and orders are repeated. But a `why` asked
+    /// here then lacks the other nodes' facts, and a listing of another node's hold times out.
     ///
     /// # Errors
     /// As [`Self::run`].

@@ -36,7 +36,8 @@ impl Engine {
             }
         }
         // The files were not queued in the order of the log, and the target of a symlink may be newer than the link. So
-        // the links go to the end of the queue, or they would lead nowhere for a while.
+        // the links go to the end of the queue, or they would lead nowhere for a while. Links are not ordered among
+        // themselves, so a link to a link still may.
         for id in self.inbound.unplaced.first(usize::MAX) {
             if let Some(Record { body: Body::Symlink { .. }, .. }) =
                 self.index.uncached_record(id)?
@@ -114,7 +115,8 @@ impl Engine {
         let is_new = row.base.is_none() && row.parent != LocalId::QUARANTINE;
         let is_unread = row.seen.as_ref().is_some_and(|seen| seen.body.is_none());
         // Settling it earlier would act on what the former run saw, and be done again after the scan. But the scan
-        // never looks into the quarantine, so a new row there has to be settled here.
+        // never looks into the quarantine, so a new row there has to be settled here. An unread row there is left to
+        // the sweep, for which it was queued above.
         let is_for_scan = is_new || is_unread;
         if !is_for_scan || self.has_scanned() {
             self.settle(id)?;

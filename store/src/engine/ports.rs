@@ -77,8 +77,9 @@ pub enum Reached {
     No,
 }
 
-/// The channels to the neighbours. All are bounded. The senders of the incoming ones wait when they are full; the
-/// receivers of the outgoing ones never wait for the engine, so no two threads can wait for each other.
+/// The channels to the neighbours. All are bounded, yet no two threads can wait for each other. The log and the content
+/// worker keep what does not fit into their channels, and go on taking commands. The syncer gets one job at a time. The
+/// watcher does wait for the engine, so the engine never waits for it (`Taken::No`).
 pub struct Channels {
     /// From the log.
     pub deliveries: Receiver<Delivery>,
@@ -107,7 +108,8 @@ pub struct Channels {
     pub sync: Sender<SyncJob>,
     /// Makes the status of this node from the part of the store.
     pub vitals: Box<dyn Fn(&StoreStatus) -> NodeStatus + Send>,
-    /// A hash of the folder's path, by which the others see whether theirs is the same.
+    /// A hash of the folder's path, by which the others see whether theirs is the same. Only then may the advice in a
+    /// status use this path in a command for another host.
     pub path_hash: u64,
 }
 

@@ -152,7 +152,9 @@ impl Engine {
             && !is_leaf
         {
             // If the directory has moved, the watcher will not find names that were asked for by its former path, and
-            // pending work below it may have entered or left the directory of a service.
+            // pending work below it may have entered or left the directory of a service. Changes there form a *zone*,
+            // and wait only for each other; in the wrong zone, a service's change could wait behind unrelated large
+            // files.
             self.ask_again(former, row)?;
             self.note_zone_crossing(former, row)?;
             // A directory that is moved or made readable waits for the deletions below it, so that no host shows the
@@ -221,6 +223,8 @@ impl Engine {
             let Some(old) = self.row(id)? else { return Ok(()) };
             // The removal of a name must be synced like a new name.
             self.lifecycle.unsynced.insert(old.parent);
+            // Databases in a service may wait for this row, or have a copy that needs its file. Those waits end, and
+            // such a copy is given up, or the log would get a database without a file that it names.
             self.row_loses_file(id)?;
             self.forget_local(id);
             if !self.tables()?.children(id, None, 1)?.is_empty() {
@@ -271,7 +275,8 @@ impl Engine {
     /// written.
     pub(super) fn flush_journal(&mut self) -> Result<(), Fatal> {
         // A *pin* keeps a file ignored after its directory has moved. Pins are saved before the rows that rely on them,
-        // or a restart would find the moved directory without them and send its ignored files.
+        // or a restart would find the moved directory without them and send its ignored files. If saving fails, that is
+        // logged and tried again soon, but the rows are written all the same.
         self.save_pins();
         match self.rows.write_notes() {
             Err(error) if !is_full(&error) => Err(error.into()),

@@ -56,6 +56,7 @@ pub(super) fn agreed_attributes(
     rule: OwnerRule,
 ) -> Attributes {
     // This node does not set owners, for example because it lacks the right to, so the log's owner is no difference.
+    // The only other rule is `Own`, for which `without_owner` blanks the row.
     if rule != OwnerRule::Keep {
         attributes.owner = None;
     }
@@ -83,7 +84,8 @@ pub(super) fn without_owner(mut row: Placed, rule: OwnerRule) -> Placed {
 
 /// Whether a file has the inode, size, times, mode and owner that were seen before. The change time is compared too,
 /// because a program may rewrite a file and restore its modification time. A rename also changes it, which costs one
-/// more read of the file.
+/// more read of the file. The change time is coarse, so mode and owner are compared for a `chmod` or `chown` within the
+/// same tick.
 pub(super) fn is_unchanged(seen: &Seen, stat: &Stat) -> bool {
     let same_rights =
         mode_and_time(&seen.stat) == mode_and_time(stat) && seen.stat.ids() == stat.ids();

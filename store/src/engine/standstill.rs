@@ -46,7 +46,8 @@ impl Standstill {
             return Ok(());
         }
         // A wait with a time limit ends a chain, since the time will end it. Once every such limit has long passed, a
-        // wait that is still there counts like any other.
+        // wait that is still there counts like any other. `WAIT_MS` is how long a change waits for a large file; twice
+        // that leaves a margin.
         let are_bounds_over = tick_ms > first_ms + 2 * WAIT_MS;
         let mut search = Search::new(|item| {
             // Something waits for a file of the log to be placed, but that file is not queued for it.

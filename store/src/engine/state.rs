@@ -119,12 +119,13 @@ impl Engine {
     /// Whether a row can be trusted to have no change that the log lacks. Callers take shortcuts for such a row, such
     /// as not looking at its file again.
     pub(super) fn is_settled(&self, id: LocalId) -> bool {
-        // *Suspects* are files that a power outage may have damaged. During the scan after the outage their rows are
-        // pending, so the second test covers them. At other times they need not be, so no row is trusted until all
-        // suspects are judged.
-        // `is_unsettled` holds for each reason to wait but the quarantine, such as an unsent edit or an awaited look.
-        // With a wrong `true`, a caller would skip the look that finds an edit or damage, or take the file for the
-        // log's version.
+        // *Suspects* are files that a power outage may have damaged. During the scan after the outage (`is_recovering`)
+        // their rows are pending, so the second test covers them. A suspect that is left after that scan need not be
+        // pending, so no row is trusted until all are judged.
+        //
+        // `is_unsettled` holds for each reason to wait but the quarantine, such as an unsent edit or an awaited look. A
+        // row in quarantine is outside the folder, and the sweep finds out whether it has an edit. With a wrong `true`,
+        // a caller would skip the look that finds an edit or damage, or take the file for the log's version.
         (self.lifecycle.suspects.is_empty() || self.is_recovering())
             && !self.pending.is_unsettled(id)
     }

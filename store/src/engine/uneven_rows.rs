@@ -93,7 +93,8 @@ fn compare(
             parent_row = row.parent;
             parent_file = tables.file_of(row.parent)?;
         }
-        // A row without a record is new on this disk, or was deleted in the log. Both need work.
+        // A row without a record is new on this disk, or was deleted in the log. Both need work. Owners are left out on
+        // both sides if this node does not set them, or they would show as differences that need no work.
         let record = row.base.as_ref().map(|base| record_of(base.id)).transpose()?.flatten();
         if !record
             .is_some_and(|record| is_even(without_owner(row, rule), parent_file, &record, rule))
@@ -104,7 +105,8 @@ fn compare(
     Ok(uneven)
 }
 
-/// Whether a row certainly needs no work. `parent` is the file of the log that the row's directory stands for.
+/// Whether a row certainly needs no work. `parent` is the file of the log that the row's directory stands for. A hold
+/// needs no test: a held change is one that the log lacks, so its row differs anyway.
 fn is_even(row: Placed, parent: Option<FileId>, record: &Record, rule: OwnerRule) -> bool {
     if row.parent == LocalId::QUARANTINE {
         // A replaced file still has to go into the history, or back into the folder.

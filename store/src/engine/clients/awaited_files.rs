@@ -37,8 +37,9 @@ impl Engine {
         Ok(below.is_root() || self.paths_of_item(item)?.iter().any(|path| path.overlaps(below)))
     }
 
-    /// Whether a path is a symlink or leads through one, in the log or on this disk. It can then mean any file. Both
-    /// places count, since a link may be committed and not placed yet, or made here and not sent yet.
+    /// Whether a path is a symlink or leads through one, in the log or on this disk. It can then mean any file, so
+    /// callers wait for the whole folder, or they would miss the changes at the target. Both places count, since a link
+    /// may be committed and not placed yet, or made here and not sent yet.
     pub(in crate::engine) fn has_symlink(&self, path: &RelPath) -> Result<bool, Fatal> {
         let mut file = Some(FileId::ROOT);
         let mut row = Some(LocalId::ROOT);
@@ -73,7 +74,8 @@ impl Engine {
     }
 
     /// Some of the files that keep a path from being complete up to an entry. The blocked ones come first: they need a
-    /// person, so a wait has to fail at once instead of running into its timeout. The newest follow.
+    /// person, so a wait has to fail at once instead of running into its timeout. The order of the rest only saves
+    /// searches: the newest are placed last, so they are preferred.
     pub(super) fn awaited_files(
         &self,
         below: &RelPath,

@@ -45,7 +45,8 @@ impl Engine {
             VersionRead::Later if let Some(data) = self.piece_ahead(&reader) => range.answer(data),
             // Each waiting reader keeps a file open or a fetch going, so their number is limited.
             VersionRead::Later if self.clients.content_reads.is_full() => {
-                // The attempt has perhaps begun a fetch, for which this reader will not wait.
+                // The attempt has perhaps begun a fetch, for which this reader will not wait. It is ended unless a file
+                // or another client wants the content.
                 self.release_unwanted(Some(range.content));
                 Answer::Busy
             }
@@ -67,7 +68,8 @@ impl Engine {
     }
 
     /// Does one step for the first reader that is not waiting for a fetch. One that is would only ask for the same
-    /// fetch in every pass, and keep the engine from sleeping.
+    /// fetch in every pass, and keep the engine from sleeping. It is answered when its fetch ends, by
+    /// `read_content_came` or `fail_content_reads`.
     pub(in crate::engine) fn readers_pass(&mut self) -> Result<(), Fatal> {
         let next = self.clients.content_reads.ranges().position(|range| self.can_read(range));
         let reader = next.and_then(|at| self.clients.content_reads.take_reader(at));

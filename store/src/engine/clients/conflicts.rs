@@ -59,6 +59,8 @@ impl Engine {
         Ok(page)
     }
 
+    /// The line of a conflict copy. `None` is only defensive: the log keeps a copy and its winner pointing at each
+    /// other, and takes the copy off the list when either is deleted. So no page loses a line by it.
     fn conflict_of_copy(&self, copy: FileId) -> Result<Option<ConflictLine>, Fatal> {
         let Some(loser) = self.index.record(copy)? else { return Ok(None) };
         let Some(id) = loser.conflict_of else { return Ok(None) };
@@ -139,6 +141,8 @@ impl Engine {
             return Ok(Ok((winner, id)));
         }
         Ok(match record.losing.as_slice() {
+            // There is no copy to keep or discard. A loser that is only in the history stays listed until the history
+            // drops its row.
             [] => Err(Answer::NotFound),
             [line] => Ok((id, line.copy)),
             // The file has several copies, so the person has to name the one that is meant.

@@ -20,8 +20,9 @@ use super::version_check::VersionCheck;
 pub const CAT_PIECE_BYTES: u64 = 256 * 1024;
 /// Requests that may wait for a content.
 const WAITING_MAX: usize = 64;
-/// Contents that may be open: one for each draft and each waiting reader. Closing one early can lose it, since one that
-/// was fetched for a reader is stored nowhere else, and the history may evict its copy meanwhile.
+/// Contents that may be open: one for each waiting reader, and for each *draft*, a client's new file that may be filled
+/// from a version. Closing one early can lose it, since one that was fetched for a reader is stored nowhere else, and
+/// the history may evict its copy meanwhile.
 const OPEN_MAX: usize = DRAFTS_MAX + WAITING_MAX;
 /// Contents that stay open after their last piece, for a reader that needs them twice. They are few, because an open
 /// file keeps its disk space even when it is deleted.
@@ -76,9 +77,9 @@ pub(super) struct OpenVersion {
 
 impl OpenVersion {
     /// Whether the last piece was delivered, so that the version may be closed early. Asking for that piece is not
-    /// enough. If it is not proven, the check still runs, and closing would make it begin again. If `fetches` is not
-    /// zero, a fetched file is yet to be read, and the open file is the only copy on this node. Before the last piece,
-    /// the reader will be back for more.
+    /// enough. Until a whole file has matched the hash (`is_proven`), the check or the search for a sound file goes on,
+    /// and closing would make it begin again. If `fetches` is not zero, a fetched file is yet to be read, and the open
+    /// file is the only copy on this node. Before the last piece, the reader will be back for more.
     fn is_finished(&self) -> bool {
         self.check.is_proven() && self.fetches == 0 && self.range.is_last()
     }
@@ -156,7 +157,8 @@ impl ContentReads {
     }
 
     /// Keeps a version open as the one that was used last. If too many are open, or too many finished, those with the
-    /// oldest last use are closed.
+    /// oldest last use are closed. A reader that returns to a closed version has it searched for, checked and perhaps
+    /// fetched anew.
     pub(super) fn keep(&mut self, version: OpenVersion) {
         self.open.truncate(OPEN_MAX - 1);
         self.open.push_front(version);
@@ -172,6 +174,8 @@ impl ContentReads {
         Some(&self.open.get(self.position(range)?)?.source.as_ref()?.file)
     }
 
+    /// Closes a content for all its readers: it was forgotten on purpose, its fetch has failed, or a draft is done with
+    /// it and nobody else waits.
     pub(super) fn close(&mut self, content: ContentId) {
         self.open.retain(|open| open.range.content != content);
     }

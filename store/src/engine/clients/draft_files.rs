@@ -31,7 +31,7 @@ pub(in crate::engine) struct Drafts {
     filling: Vec<DraftFill>,
     /// Transactions that wait until a majority has their large contents.
     pub(super) ahead: Vec<PendingTransaction>,
-    /// Transactions that wait for former versions.
+    /// Restores: transactions that wait for the bytes of old versions, from the history or from other nodes.
     pub(super) returning: Vec<PendingRestore>,
 }
 
@@ -125,7 +125,8 @@ impl Drafts {
         self.all.remove(&id).map(|draft| draft.name)
     }
 
-    /// Removes a draft whose file a transaction takes over.
+    /// Removes a draft whose file a transaction takes over. `None` refuses the transaction with `NoDraft`. If the
+    /// `stat` has failed, the file stays in staging until the next start.
     pub(super) fn take_file(&mut self, id: DraftId) -> Option<StagedFile> {
         let draft = self.all.remove(&id)?;
         let stat = draft.file.stat().ok()?;
@@ -143,7 +144,8 @@ impl Drafts {
         }
     }
 
-    /// Writes into a draft, and returns its new size.
+    /// Writes into a draft, and returns its new size. The client gets `NoSpace` for any failure of the disk; only the
+    /// daemon's log has the real error.
     pub(super) fn write(
         &mut self,
         id: DraftId,
@@ -163,7 +165,9 @@ impl Drafts {
         if !data.is_empty() {
             draft.size = draft.size.max(offset + length_of(data));
             draft.written = draft.written.saturating_add(length_of(data));
-            // A range that is written again takes no more space. In a draft with holes, the size does not cap that.
+            // A range that is written again takes no more space, and `has_room_for` would give credit for it twice. In
+            // a draft with holes, the size does not cap that. `sparse_bytes` is what such a file takes on the disk, and
+            // `None` for any other.
             if let Some(allocated) = draft.file.sparse_bytes() {
                 draft.written = draft.written.min(allocated);
             }
@@ -171,7 +175,7 @@ impl Drafts {
         Ok(draft.size)
     }
 
-    /// Reads from a draft.
+    /// Reads from a draft. One that cannot be read is reported as `NoDraft` too, and stays until it is dropped or idle.
     pub(super) fn read(
         &mut self,
         id: DraftId,

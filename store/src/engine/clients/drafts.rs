@@ -48,7 +48,8 @@ impl Engine {
         self.begin_draft_of(request, version, announced_bytes)
     }
 
-    /// Begins an empty draft, or one with the content of this hash and size.
+    /// Begins an empty draft, or one with the content of this hash and size. With a content, only its size is checked
+    /// against the free space, and `announced_bytes` is ignored. `write_draft` checks any growth.
     pub(super) fn begin_draft_of(
         &mut self,
         request: Request,
@@ -79,7 +80,8 @@ impl Engine {
             return Err(Answer::File(FileAnswer::Not(FileRefusal::TooMuch)));
         }
         if !self.has_room_for(size) {
-            // The history drops old versions in the background, so that another attempt may succeed.
+            // The history drops old versions in the background, so that another attempt may succeed. `has_room_for`
+            // demands that `LEFT_BYTES` stay free beside the draft, so less would not help.
             self.disk.history.make_room(size.saturating_add(LEFT_BYTES));
             return Err(Answer::NoSpace);
         }
@@ -108,7 +110,7 @@ impl Engine {
             VersionRead::Piece(piece) => {
                 // Before the first piece, the draft clones a file that should have the version. Each verified piece is
                 // still compared with the clone, so a wrong byte there does no harm. A clone at a later piece could
-                // replace the pieces that are verified already.
+                // replace the pieces that are verified already. The empty list excludes no file as known to be wrong.
                 if range.offset == 0
                     && let Some(source) = self.version_file(range, &[])?
                 {
@@ -199,7 +201,8 @@ impl Engine {
     }
 
     /// Ends a draft for a transaction. Returns its bytes if they are no more than `bytes_max`, the room in the log
-    /// entry, and else its file, which has to be sent to the other nodes separately.
+    /// entry, and else its file, which has to be sent to the other nodes separately. The transaction then owns that
+    /// file, and deletes it if it is refused.
     pub(super) fn take_draft(
         &mut self,
         id: DraftId,

@@ -68,9 +68,13 @@ impl Circumstances for Engine {
     }
 
     fn obstacle(&self, id: LocalId) -> Option<Obstacle> {
+        // The name service has yet to name the file's owner, or an account in its ACL. Sent with a mere number, the
+        // file could go to a wrong account on other hosts.
         if let Some(unknown) = self.disk.unnamed.awaited_by(id) {
             return Some(Obstacle::Account(unknown.clone()));
         }
+        // A path is *left out* if it cannot be replicated, such as an unreadable file. Only the first obstacle that
+        // holds is reported.
         let left_out = &self.sightings.left_out;
         let open = &self.sightings.open_for_writing;
         // Looking up the path is saved if no path has such an obstacle. An error of the index can be dropped here,
@@ -95,8 +99,8 @@ impl Circumstances for Engine {
 
     fn outgoing(&self, id: LocalId) -> TransferState {
         // A transfer that is not moving is reported as a stall if it lasts. A stuck database is one of which the last
-        // attempts to make a consistent copy have all failed. It counts as moving, so it is not reported as a stalled
-        // transfer.
+        // attempts to make a consistent copy have all failed. It counts as moving, because no transfer is at fault:
+        // `Obstacle::LockedDatabase` names its real cause and remedy.
         let is_moving = self.sending(id).is_some_and(|sending| sending != Sending::Stalled)
             || self.databases.is_stuck(id);
         TransferState { text: self.why_on_offer(id), is_moving }
@@ -256,6 +260,8 @@ impl Engine {
         item: PendingItem,
         why: Explanation,
     ) -> Result<Explanation, Fatal> {
+        // `awaited_by` gives the kind of the wait, which a report does not need, and the awaited work. A line has room
+        // for one path, so the first stands for all.
         let path = match (item, self.awaited_by(item)?.1.first()) {
             (_, Some(awaited)) => self.path_of_item(*awaited)?,
             // The file waits for no other work, but for the watcher to look at a name.
@@ -266,6 +272,7 @@ impl Engine {
             }
             _ => return Ok(why),
         };
+        // `path_of_item` gives the root for work that has no known path, so naming it would mislead.
         Ok(if path.is_root() || path == self.path_of_item(item)? { why } else { why.naming(&path) })
     }
 

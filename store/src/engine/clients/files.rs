@@ -44,14 +44,16 @@ impl Engine {
         query: FileQuery,
     ) -> Result<(), Fatal> {
         match query {
-            // Deleting a snapshot may be the way to free the disk, so it must not be refused like other requests on a
-            // full one.
+            // Deleting a snapshot may be the way to free the disk, so it must not go through `read`, which a node with
+            // a full disk refuses.
             FileQuery::Past(PastQuery::ChangeSnapshots(SnapshotChange::Delete(name)))
                 if self.is_short_of_space() =>
             {
                 self.delete_without_space(request, &name)
             }
-            // These are answered from the agreed state, so `read` first lets this node catch up with the cluster.
+            // These are answered from the agreed state, so `read` first lets this node catch up with the cluster. A
+            // `Draft` may begin with a version of a path. `Once` claims the key of a job for `pickbox once`; proposed
+            // without a majority, it could take the key after its client has gone.
             FileQuery::Stat(_)
             | FileQuery::List { .. }
             | FileQuery::Draft { .. }
@@ -86,6 +88,8 @@ impl Engine {
                 (request.reply)(Answer::File(FileAnswer::Done(Index::ZERO)));
                 Ok(())
             }
+            // Waiting clients repeat this request, so one for a taken lock is refused without an entry. A renewal or
+            // release comes from the holder, and goes straight to the log.
             FileQuery::Lock { path, ttl_ms, renew: None } => {
                 self.lock_request(request, path, ttl_ms)
             }
@@ -99,6 +103,7 @@ impl Engine {
                 self.take_write(ApiWrite::new(request, Op::Lock(asked)));
                 Ok(())
             }
+            // No read is needed: the answer says up to which entry it is complete, and the client goes on from there.
             FileQuery::Changes { below, after: Some(after) } => {
                 self.watch_changes(request, below, after);
                 Ok(())
@@ -186,7 +191,8 @@ impl Engine {
     }
 
     /// Checks and queues a transaction whose contents are all on this node. The files in `returning` get former
-    /// versions, with their modes.
+    /// versions. At a level with no step for attributes, `rights_of` adds operations for them, or the files would keep
+    /// their present modes.
     pub(in crate::engine) fn transact_with(
         &mut self,
         request: Request,
@@ -211,7 +217,8 @@ impl Engine {
         Ok(())
     }
 
-    /// The content that a client gives for a file. It goes into the entry if the entry has room.
+    /// The content that a client gives for a file. A draft goes into the entry only if it fits into `room`. Plain bytes
+    /// always do, and `refusal` then checks the size of the whole.
     pub(super) fn take_source(
         &mut self,
         source: Source,
@@ -244,7 +251,8 @@ impl Engine {
             return Ok(Some(Answer::File(FileAnswer::Not(FileRefusal::TooMuch))));
         }
         for step in &asked.steps {
-            // An ignore rule may apply to directories only.
+            // An ignore rule may apply to directories only. The steps of the last arm are tested as files even if they
+            // name a directory, so such a rule on that very name does not refuse them.
             let is_directory = match step {
                 Step::MakeDirectory(_) => true,
                 Step::Put { content: FileContent::Here(new), .. } => new.body == Body::Directory,
@@ -258,6 +266,8 @@ impl Engine {
                 | Step::DirectoryTime(..) => false,
             };
             for path in step.paths() {
+                // The write goes into the log without passing through this folder, so the ignore files of the log
+                // decide, not those on this disk.
                 if let Some(rule) = self.ignored_in_log(path, is_directory)? {
                     return Ok(Some(Answer::Ignored(rule)));
                 }

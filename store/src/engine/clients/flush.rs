@@ -60,8 +60,9 @@ impl Engine {
             (request.reply)(refusal);
         } else if self.waits_for_space() && self.index.services().position_above(&below).is_none() {
             // On a full disk, only the writer of a service gets past the halts: it goes on sending, so that the service
-            // loses no changes. That exception covers no path outside the services (`position_above` finds none), so
-            // such a flush is refused as on any other full disk.
+            // loses no changes. That exception covers only a path at or below the directory of some service
+            // (`position_above`). A flush of any other path, also of one above a service, is refused as on any other
+            // full disk.
             (request.reply)(Answer::NoSpace);
         } else if let Some(refusal) = self.unreported_answer(&below) {
             // A change below the path was undone since the last flush, because only another host may write there. It
@@ -117,8 +118,11 @@ impl Engine {
                 }
             }
             Question::Cut(number) if self.cuts.awaits_answer(number) => self.ask_watch(ask.clone()),
+            // A *round* keeps a database in step with the files beside it. Its rows would wait for ever for this
+            // answer, so it is dropped, and they begin a new one.
             Question::Round(number) => self.round_not_taken(number),
-            // Scrubs ask again after a while. A cut that awaits no answer belongs to an attempt that has ended.
+            // The checks for corrupt files (`Rot`, `FolderCheck`) ask again after a while. A cut that awaits no answer
+            // belongs to an attempt that has ended.
             Question::Rot(_) | Question::FolderCheck(_) | Question::Cut(_) => {}
         }
     }
@@ -162,8 +166,11 @@ impl Engine {
         flushed: &Flushed,
     ) -> Result<(), Fatal> {
         let Some(question) = self.close_question(number)? else { return Ok(()) };
+        // The guard against mass deletions hurries its *review* of the holds. The flush awaits that review, or it could
+        // fail for a hold that is about to end.
         let review = self.guard_flushed(question.zone)?;
-        // The proposal in flight was drafted before the answer, so it may carry older versions of the rows.
+        // The proposal in flight was drafted before the answer, so it may carry older versions of the rows. Only a
+        // proposal with a higher serial than this may end an item.
         let serial = self
             .outbound
             .in_flight
@@ -246,10 +253,11 @@ impl Engine {
             }
         }
         // A file in quarantine may have an edit from before the flush, which the log can only get once it is found.
+        // `claim_files` first gives rows to such files that have none, or the loop would miss them.
         self.claim_files()?;
         for id in self.pending.quarantined().collect::<Vec<_>>() {
             // `sweep_one` looks for the name directly in quarantine. It would take the file of any other row for
-            // removed.
+            // removed, such as one that has returned to the folder meanwhile.
             if let Some(row) = self.row(id)?.filter(|row| row.parent == LocalId::QUARANTINE) {
                 self.sweep_one(id, row)?;
             }
@@ -334,6 +342,8 @@ impl Engine {
                 match self.explain(item).map_or(FlushRule::Passes, |why| why.flush) {
                     FlushRule::Passes => {}
                     FlushRule::Waits => break,
+                    // Only a program can end this work, by closing its file or unlocking its database, and it may never
+                    // do so.
                     FlushRule::NamesOpen => {
                         let path = self.path_of_item(item)?;
                         if !landing.open.paths.contains(&path) {
@@ -394,7 +404,9 @@ impl Engine {
         for path in self.unreadable_at(below) {
             unreadable.add(path.clone(), NAMED_MAX);
         }
-        // What a program writes onto a mount in the folder is never replicated.
+        // What a program writes onto a mount in the folder is never replicated. That fails the flush only if the mount
+        // hides replicated files; a volume on an empty directory does not. `asked` is used because `below` may be
+        // widened to the root, and unrelated mounts would count. `mounts_hiding` follows the symlinks itself.
         self.review_mounts()?;
         let mounts = self.mounts_hiding(asked)?;
         let has_mounts = !mounts.is_empty();
@@ -403,8 +415,9 @@ impl Engine {
         }
         let mut lacks_cut = false;
         for (directory, why) in self.cuts.refusals(below, *cut) {
-            // The cuts of this service keep failing. A move of the service goes on in spite of open files, since
-            // stopping the service helps with those. So only a trouble that a stop cannot cure counts as unreadable.
+            // The cuts of this service keep failing. The supervisor reads the counts in the answer, and tells a flush
+            // that lacks only open files from other failures: stopping the service helps with those. So only a trouble
+            // that a stop cannot cure counts as unreadable.
             let sample = if why == CutTrouble::Unreadable { &mut unreadable } else { &mut open };
             sample.add(directory.clone(), NAMED_MAX);
             lacks_cut = true;
@@ -413,6 +426,8 @@ impl Engine {
         let index = self.index.position().index;
         let held = self.held_by_name(below)?;
         if open.count + held.count + unreadable.count == 0 {
+            // `Reach::Entry` finds only a writer at or above the path. One further below must not fail the flush of a
+            // path that this host may write.
             return Ok(match self.writers.fence_at(below, Reach::Entry) {
                 // Only another host may write at this path, so what the client wrote there is not replicated. A flush
                 // of the whole folder is exempt: it fails only after a change was really undone.
@@ -435,7 +450,7 @@ impl Engine {
     /// The paths that concern `below` and should be replicated, but are not.
     fn unreadable_at(&self, below: &RelPath) -> impl Iterator<Item = &RelPath> {
         // Special files, such as sockets, and other file systems are never replicated, so they fail no flush. The
-        // mounts that hide replicated files are added by the caller.
+        // exception is a mount that hides replicated files, which `flush_answer` adds.
         let should_be = |why| !matches!(why, LeftOut::Special | LeftOut::Beyond | LeftOut::Mounted);
         let all = self.sightings.left_out.iter();
         all.filter(move |(path, why)| path.overlaps(below) && should_be(**why))

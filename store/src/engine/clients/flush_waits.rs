@@ -85,7 +85,8 @@ pub(super) struct PendingFlush {
     pub(super) serial: Serial,
     /// Files that are not in the log because programs have them open.
     pub(super) open: PathSample,
-    /// Paths that could not be read at the watcher's answer. No item stands for their changes.
+    /// Paths that could not be read at the watcher's answer. No item stands for their changes. The answer names them.
+    /// If one becomes readable first, the flush begins again, or it would succeed without that change.
     pub(super) unreadable: Vec<RelPath>,
     pub(super) departed: Departed,
     /// The number under which it has demanded cuts of the services below its path, whose changes are not among `items`.
@@ -214,6 +215,7 @@ impl Flushes {
         for waiting in std::iter::once(&mut self.waiting).chain(asked).chain(landing) {
             taken.extend(waiting.extract_if(.., |flush| is_meant(flush)));
         }
+        // Without a client, it would still end delays and cause questions to the watcher.
         self.landing.retain(|landing| !landing.waiting.is_empty());
         taken
     }
@@ -222,15 +224,18 @@ impl Flushes {
     pub(super) fn take_late(&mut self, now_ms: u64) -> Vec<FlushRequest> {
         let late = self.take(|flush| flush.until_ms <= now_ms);
         if !late.is_empty() {
-            // A zone has one question at a time, so one whose flushes have all timed out would delay the next.
+            // A zone has one question at a time, so one whose flushes have all timed out would delay the next. This
+            // also drops a question that only seeks departed files, which `next_questions` then puts again. Dropped at
+            // every tick, such a question might never be answered.
             self.asked.retain(|asked| !asked.waiting.is_empty());
         }
         late
     }
 
-    /// Refuses the flushes that concern a directory in which a change was undone. Returns whether one of them was of
-    /// the whole folder or a path above the directory. If none was, the caller has to fail the next such flush, which
-    /// would otherwise never learn of the loss.
+    /// Refuses the flushes that concern a directory in which a change was undone, because another host is its writer.
+    /// That change is no longer pending, so they would succeed without it. Returns whether one of them was of the whole
+    /// folder or a path above the directory. If none was, the caller has to fail the next such flush, which would
+    /// otherwise never learn of the loss.
     pub(in crate::engine) fn give_up_at(&mut self, directory: &RelPath, answer: &Answer) -> bool {
         let taken = self.take(|flush| flush.below.overlaps(directory));
         // A flush at or below the directory does not count: the client that flushes a path above it would still hear
@@ -269,6 +274,7 @@ impl Flushes {
             // leaves a row is from before the flush: following later ones might never end.
             if items.contains(&PendingItem::Row(id)) && departed.rows.insert(id) {
                 departed.files.push(*file);
+                // A question that is out already may have been answered before the file reached its new place.
                 departed.question = self.last_id;
             }
         }

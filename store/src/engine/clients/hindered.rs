@@ -17,7 +17,8 @@ use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::state::Engine;
 use crate::sqlite::placing::DatabaseWait;
 
-/// A folder that lacks more files than this, beside those that are held, is simply not up to date.
+/// A folder that lacks more files than this, beside those that are held, is simply not up to date. The limit bounds the
+/// comparisons of paths, and the list in the status. Held files take part in neither.
 const FILES_MAX: usize = 256;
 
 impl Engine {
@@ -26,7 +27,8 @@ impl Engine {
     pub(super) fn hindered(&mut self) -> Result<Option<Hindered>, Fatal> {
         let position = self.index.position().index;
         let has_mounts = !self.mounts.hiding().is_empty();
-        // A mount hinders even if everything is placed, since programs cannot see the files beneath it.
+        // `placed_index` counts outdated files too, so no file is lacking here. But a mount hinders even then, since
+        // programs cannot see the files beneath it.
         if self.placed_index() == position && !has_mounts {
             return Ok(None);
         }
@@ -47,7 +49,7 @@ impl Engine {
         // An outdated file is one whose new version waits behind an undecided change of this disk, such as a held one.
         for id in unplaced.chain(self.inbound.outdated.all().map(|(_, id)| id)) {
             if self.waits_for_unmount(id)? {
-                // Its mount point is added to the paths below.
+                // It is beneath a mount that hides files, and all those are added to `paths` below.
                 continue;
             }
             if self.row_of(id)?.is_some_and(|row| self.pending.is_held(row)) {
@@ -71,9 +73,11 @@ impl Engine {
             // directory above a database or a mount. Any other limits the answer to the entry before its change.
             let path = self.path_of_item(PendingItem::File(id))?;
             if !paths.iter().any(|hindered| hindered.overlaps(&path)) {
+                // The file comes from the lists that `lacks_since` reads, so the default is only defensive.
                 shown = shown.min(self.lacks_since(id).map_or(position, Index::previous));
             }
         }
+        // Despite its name, this field has the mount points too.
         let databases = paths.iter().map(ToString::to_string).collect();
         Ok(Some(Hindered { shown_index: shown.get(), databases }))
     }

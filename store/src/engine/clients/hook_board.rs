@@ -37,6 +37,7 @@ impl KnownHook {
     /// The last entry at which the hook's path is still as it was at `index`. A runner hears only of the changes of its
     /// path, so without this it would seem to fall behind whenever another path changes.
     fn advanced(&self, index: u64, changes: &RecentChanges, applied: Index) -> u64 {
+        // A hook without a path runs on changes of the cluster's status, so no entry says anything about it.
         let Some(path) = &self.status.path else { return index };
         // Nothing has changed there since. This holds even if the recent changes no longer reach back to `index`.
         if index >= self.changed.get() {
@@ -114,7 +115,8 @@ impl HookBoard {
     }
 
     /// Removes a hook, and remembers the removal until the roster has it: otherwise the hook would be reported as
-    /// missing. `may_be_listed` says whether the roster may have the hook even without a report.
+    /// missing. `may_be_listed` says whether the roster may have the hook even without a report, as on a replaced host.
+    /// Assuming that always would only cost a needless write and entry.
     pub(super) fn clear(&mut self, name: &str, may_be_listed: bool) {
         // A transient hook is neither stored nor in the roster, so its removal needs no write and no entry.
         let is_lasting =
@@ -204,6 +206,8 @@ impl HookBoard {
                 status.done_index = advance(status.done_index);
             }
             if let Some(failure) = &mut status.failure {
+                // The failure holds until the path changes again. With its old index, those who ask about a later entry
+                // would take the hook for not yet run instead of failed.
                 failure.index = advance(failure.index);
             }
             status

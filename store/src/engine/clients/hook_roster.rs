@@ -35,7 +35,8 @@ pub(super) enum RosterReport {
 }
 
 impl Engine {
-    /// The name under which the roster has this host.
+    /// The name under which the roster has this host: the one in the log's list of members. The daemon's own name only
+    /// stands in while that list lacks this node.
     pub(super) fn listed_name(&self) -> &str {
         self.index.members().get(self.me).map_or(&self.name, |member| &member.name)
     }
@@ -139,6 +140,7 @@ impl Engine {
         let roster = self.index.hook_roster();
         let node = self.listed_name();
         let mut missing = Vec::new();
+        // `unreported` gives all listed hooks of the host, each as it is shown if nothing reports it.
         for listed in roster.unreported(node) {
             match shown.binary_search_by(|hook| hook.name.cmp(&listed.name)) {
                 Ok(at) => {

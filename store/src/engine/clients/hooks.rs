@@ -30,7 +30,8 @@ impl Engine {
             Some((hooks, removed)) => {
                 self.clients.hooks = HookBoard::of(hooks, removed, &self.clients.changes);
             }
-            // The daemon starts all the same: running hooks report again.
+            // The file is damaged; a missing one loads as empty. The daemon starts all the same: running hooks report
+            // again.
             None => log::error!("event=hooks_damaged file={HOOKS_FILE}"),
         }
         Ok(())
@@ -49,7 +50,8 @@ impl Engine {
     /// Removes a hook on purpose, so that it does not count as missing.
     pub(super) fn clear_hook(&mut self, name: &str) -> Answer {
         // Until the node is live (has replayed its log), the roster is out of date and may lack the hook. A needless
-        // removal does no harm, but after a lost one the hook would be reported as missing.
+        // removal does no harm, but after a lost one the hook would be reported as missing. `listed_name` is this
+        // host's name as a member, by which the roster goes.
         let may_be_listed =
             !self.is_live() || self.index.hook_roster().has(self.listed_name(), name);
         self.clients.hooks.clear(name, may_be_listed);

@@ -29,7 +29,9 @@ const AHEAD_MAX: usize = 256;
 const LEADERLESS_MS: u64 = 10_000;
 
 impl Engine {
-    /// Offers the large contents to the other nodes. The transaction is proposed when a majority has them.
+    /// Offers the large contents to the other nodes. The transaction is proposed when a majority has them. `returning`
+    /// has the paths of a restore whose modes need operations of their own. Without it, they would get their old bytes
+    /// but keep their present modes.
     pub(in crate::engine) fn offer_transaction(
         &mut self,
         request: Request,
@@ -71,6 +73,7 @@ impl Engine {
             ticket,
             file: OfferedFile::Draft(name),
             expect,
+            // No client can write to the draft any more, so it needs no private copy.
             reading: Reading::InPlace,
             basis: None,
             peers,
@@ -95,15 +98,16 @@ impl Engine {
 
     /// Notes that a majority holds an offered content. Returns whether the content belongs to a transaction.
     pub(in crate::engine) fn part_is_held(&mut self, ticket: Ticket, large: &Part) -> bool {
-        // The transaction is queued already, and this updates the holders, as after `recheck_holders`.
+        // The transaction is queued already, and this updates the holders, as after `recheck_holders`. This node was a
+        // holder before it was queued, so that is not checked again.
         if let Some(part) = self.outbound.api_writes.part_mut(ticket) {
             part.clone_from(large);
             return true;
         }
         let mut ahead = self.clients.drafts.ahead.iter_mut().map(|ahead| &mut ahead.parts);
         let Some(part) = ahead.find_map(|parts| parts.get_mut(&ticket)) else { return false };
-        // This node places the file from its own copy, so it must be a holder. Until it is, the part counts as not
-        // held. The worker reports again with each further holder.
+        // This node places the file from its own copy, so it must be a holder. Other nodes may form a majority first.
+        // Until it is a holder too, the part counts as not held. The worker reports again with each further holder.
         *part = Some(large.clone()).filter(|large| large.holders.contains(&self.me));
         true
     }
@@ -115,6 +119,7 @@ impl Engine {
         if !self.knows_leader() {
             return;
         }
+        // `is_whole`: each content is on some majority. `joins` checks later that it is the same one.
         let whole: Vec<PendingTransaction> =
             self.clients.drafts.ahead.extract_if(.., |ahead| ahead.is_whole()).collect();
         for PendingTransaction { request, asked, parts, returning, .. } in whole {
@@ -140,7 +145,8 @@ impl Engine {
     /// Whether a write may join a proposal, whose large contents must all be on one and the same majority. `holders`
     /// are the nodes that hold all of them so far, with `None` for all nodes; they are narrowed if the write joins. A
     /// proposal has only one list of holders, and the leader refuses it as a whole if those are no majority. A write
-    /// without large contents always joins.
+    /// without large contents always joins. One that does not join stays queued, and lets later writes pass. If its own
+    /// contents are on different majorities, it waits for further holders.
     pub(in crate::engine) fn joins(
         &self,
         write: &ApiWrite,
@@ -193,6 +199,7 @@ impl Engine {
 
     /// Keeps the large contents of this node's committed transactions in staging until they are placed. A fetch does
     /// that: it finds the content here and claims it, whereas the worker removes an unclaimed one when its offer ends.
+    /// The sweep of staging releases it once no file needs it, also if it is never placed.
     pub(in crate::engine) fn claim_large(&mut self, change: &Change, outcomes: &[Outcome]) {
         for (op, outcome) in change.ops.iter().zip(outcomes) {
             // Other operations bring contents from the folder, where they are already. A refused transaction has
@@ -203,6 +210,7 @@ impl Engine {
             // An inline content came in the entry itself, and is not in staging.
             for (_, new) in op.brings().filter(|(_, new)| new.inline.is_none()) {
                 if let Body::File { size, content } = new.body {
+                    // The list of nodes to ask first is empty, since the content is here.
                     self.fetch_from(content, size, Vec::new());
                 }
             }
@@ -219,6 +227,8 @@ impl Engine {
     ) {
         let quorum = self.quorum();
         let of = |ahead: &&mut PendingTransaction| ahead.parts.contains_key(&ticket);
+        // The ticket may be that of a file of the folder, or of a write that is queued already. A refusal does not end
+        // a queued write.
         let Some(ahead) = self.clients.drafts.ahead.iter_mut().find(of) else { return };
         // Refusals add up over all contents of the transaction, because one and the same majority must hold them all
         // (see `joins`).
@@ -233,7 +243,8 @@ impl Engine {
         }
     }
 
-    /// Refuses the transaction of a content that cannot be offered.
+    /// Refuses the transaction of a content that the worker could not read as it was offered. Whatever the cause, the
+    /// draft is gone then, so the answer is `NoDraft`.
     pub(in crate::engine) fn part_failed(&mut self, ticket: Ticket) {
         self.end_large_transaction(ticket, &Answer::File(FileAnswer::Not(FileRefusal::NoDraft)));
     }

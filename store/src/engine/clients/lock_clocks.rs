@@ -35,8 +35,8 @@ impl LockClocks {
 
     /// Notes new and renewed locks, and removes the clocks of released ones.
     pub(super) fn update(&mut self, locks: &Locks) {
-        // A renewed lock loses its running clock, and gets a new one below. With the old clock, the leader would
-        // propose expiries that name an outdated renewal and have no effect, so the lock would never end. A released
+        // A renewed lock loses its running clock, and gets a new one below. The log ignores an expiry that names an
+        // outdated renewal. So the old clock could not end the lock early, but it would never end it at all. A released
         // lock needs no clock.
         self.running.retain(|token, (renewed, _)| {
             locks.get(*token).is_some_and(|lock| lock.renewed == *renewed)
@@ -59,7 +59,8 @@ impl LockClocks {
         }
     }
 
-    /// Gives a clock that waits for the next pass at least so much time.
+    /// Gives a clock that waits for the next pass at least so much time. A leader that is elected after an outage does
+    /// this for the locks of services, whose writers may still be reconnecting. None of its clocks runs yet.
     pub(super) fn prolong(&mut self, token: Index, least_ms: u64) {
         if let Some((_, ttl_ms)) = self.starting.get_mut(&token) {
             *ttl_ms = least_ms.max(*ttl_ms);

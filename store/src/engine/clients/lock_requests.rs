@@ -23,6 +23,7 @@ impl Engine {
         // A refusal needs a fresh read, since this node may not have applied the release yet. A node that may not write
         // skips that: proposing then fails with its halt, which is the true reason. A lock that seems free needs no
         // read, which would cost a round trip to the majority.
+        // The empty list is that of the tokens whose locks are no obstacle: a request for a new lock brings none.
         if self.may(Activity::Write) && self.index.locks().is_free(&path, &[]).is_err() {
             return self.read(request);
         }

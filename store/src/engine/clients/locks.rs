@@ -20,7 +20,9 @@ impl Engine {
             clocks.update(self.index.locks());
             if is_elected {
                 // After an outage, two nodes may reconnect and elect a leader before the writer of a service is back.
-                // Its short lock must outlast that, or a living writer would pass for dead and lose its service.
+                // Its short lock must outlast that, or a living writer would pass for dead and lose its service. The
+                // grace is what remains of the time for reconnecting, and zero after an ordinary election. Other locks
+                // just get their full time.
                 let grace_ms = self.cluster.quorum.reconnecting_for_ms(self.clock.now_ms);
                 for turn in self.index.services().all().iter().filter_map(ServiceRecord::running) {
                     clocks.prolong(turn.token, grace_ms);
@@ -32,8 +34,9 @@ impl Engine {
         }
     }
 
-    /// Starts the clocks that were noted before the current time was read. A clock that started with an earlier time
-    /// could end a lock on which its holder still relies.
+    /// Starts the clocks of the grants and renewals that `count_locks` has found. Call it just after the engine has
+    /// read the time. `count_locks` cannot start them: its time may be from before the holder sent the renewal, so the
+    /// lock could end while its holder still relies on it.
     pub(in crate::engine) fn start_lock_clocks(&mut self) {
         self.clients.lock_clocks.start(self.clock.now_ms);
     }

@@ -104,6 +104,7 @@ pub(super) fn advanced(path: &RelPath, index: u64, changes: &RecentChanges, appl
         return index;
     }
     let next = changes.next_change(path, Index::new(index));
+    // A mirror that another node has served may be ahead of this one, and must not be shown as going back.
     next.map_or(index.max(applied.get()), |next| next.get() - 1)
 }
 
@@ -124,7 +125,8 @@ impl MirrorBoard {
     /// Takes a report; `None` says that the connection has ended.
     pub(super) fn note(&mut self, mirror: &Mirror, report: Option<MirrorReport>, now_ms: u64) {
         let known = self.known.entry(id_of(mirror)).or_default();
-        // Only a report ends a sign-off. The end of the connection follows each one, and would otherwise undo it.
+        // Only a report ends a sign-off. A mirror closes its connection after signing off, and that must not undo the
+        // sign-off.
         let is_back = report.is_some() && self.signed_off.remove(&id_of(mirror));
         if is_back {
             // Stored at once: a sign-off that outlived a restart would excuse a later failure of the mirror for ever.
@@ -152,6 +154,7 @@ impl MirrorBoard {
     /// Notes that the absence of a mirror is intended.
     pub(super) fn sign_off(&mut self, mirror: &Mirror, now_ms: u64) {
         self.signed_off.insert(id_of(mirror));
+        // Stored at once: the mirror exits and does not repeat it, so a restart would otherwise raise a false alarm.
         self.save_at_ms = Some(now_ms);
     }
 
@@ -226,6 +229,7 @@ impl MirrorBoard {
                 .collect(),
         };
         let mut all = self.known.iter().map(contact).collect();
+        // Shortens texts and lists of hooks, so that the status fits into a message. Every listed mirror stays.
         mirror_contact::bound(&mut all);
         all
     }
@@ -260,12 +264,14 @@ impl MirrorBoard {
                 status.problem = if heard.had_problem { heard.problem.clone() } else { None };
                 status.hooks = heard.hooks.clone().map(|hooks| MirrorHooks {
                     done_index: advance(hooks.done_index),
+                    // A wait for a later entry must fail for this hook too, instead of running into its timeout.
                     failed_index: advance(hooks.failed_index),
                     ..hooks
                 });
             }
             all.push(status);
         }
+        // Shortens the texts, so that the status fits into a message.
         mirror_status::bound(&mut all);
         all
     }

@@ -18,7 +18,8 @@ use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::state::Engine;
 use crate::state_file::{self, Survives};
 
-/// The file of the state directory that says since when each mirror is away. Without it, they count from the start.
+/// The file of the state directory that says since when each mirror is away. Without it, each absence counts from this
+/// daemon's start.
 const CONTACTS_FILE: &str = "mirror-contacts";
 /// The file with the mirrors that have signed off. It is separate, because version 0.4.0 reads the contacts without
 /// them.
@@ -72,7 +73,8 @@ impl Engine {
             MirrorQuery::Follow(_) => (request.reply)(self.mirror_list()),
             MirrorQuery::SignOff(name) => {
                 self.mirror_signs_off(&name);
-                // The other nodes are told too, so that the absence stays excused if this node goes down.
+                // The other nodes are told too, so that the absence stays excused if this node goes down. No response
+                // comes, so the request needs no number (0). It is not repeated: a node that is down misses it.
                 for peer in self.peers() {
                     self.ask_peer(peer, 0, PeerRequest::MirrorSignsOff { name: name.clone() })?;
                 }
@@ -81,8 +83,11 @@ impl Engine {
             MirrorQuery::Report(key, report, run) => {
                 // The report of a mirror that was removed is dropped. The list in the answer shows the removal.
                 if let Some(mirror) = self.index.mirrors().with_key(key) {
-                    // The report comes from another host, so its size is limited before it is kept.
+                    // The report comes from another host, so its size is limited before it is kept. `None` says that
+                    // the connection has ended.
                     let report = report.map(|report| report.bounded());
+                    // Each process of a mirror draws such a number. Two that report side by side reveal two hosts with
+                    // one key.
                     if let Some(run) = run {
                         self.clients.mirrors.note_run(mirror, run, self.clock.now_ms);
                     }

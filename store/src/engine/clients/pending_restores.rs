@@ -48,7 +48,8 @@ pub(in crate::engine) struct PendingRestore {
     pub(super) filling: usize,
     /// The channel on which the filled drafts come back.
     pub(super) drafts: (Sender<FilledDraft>, Receiver<FilledDraft>),
-    /// The versions that no node could deliver. Gathering goes on after a loss, so that the answer names them all.
+    /// The versions that no node could deliver. Gathering goes on after a loss, so that one answer can name the first
+    /// few and count the rest.
     pub(super) lost: Vec<String>,
     /// The reason for the last of these losses.
     pub(super) why: String,
@@ -89,8 +90,8 @@ impl PendingRestore {
         room: u64,
     ) -> Self {
         // A large version is better offered than put into the entry, since other nodes take it from their own disks.
-        // But if there are more of them than can be on offer at once, as many as fit go into the entry. A large content
-        // that the client has given counts too, since it needs an offer as well.
+        // But a transaction with more than `VERSIONS_AHEAD_MAX` offers is refused, so then as many as fit go into the
+        // entry. A large content that the client has given counts too, since it needs an offer as well.
         let is_large = |content: &&RestoredContent| {
             matches!(content, RestoredContent::Version(_, new) if large_content(&new.body).is_some())
                 || matches!(content, RestoredContent::Here(FileContent::Large(..)))

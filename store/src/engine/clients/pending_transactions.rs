@@ -89,14 +89,16 @@ pub(in crate::engine) struct PendingTransaction {
     /// The names that the files had as drafts. If the transaction is refused, those that the content worker has not
     /// taken over yet are deleted. Nothing else would remove them before the next start.
     pub(super) drafts: Vec<Name>,
-    /// Paths that get a former version, with its attributes.
+    /// Paths that get a former version, and whose attributes need operations of their own. A write alone leaves those
+    /// of an existing file as they are.
     pub(super) returning: BTreeSet<RelPath>,
 }
 
 impl PendingTransaction {
     /// Whether it needs several offers at a time. The number of open offers is limited, so two such transactions could
     /// each hold some and wait for the other's. So a restore of that kind waits until no other such transaction is
-    /// here. One with a single offer holds none while it waits.
+    /// here; one that does not pass through `bring_back` is not checked. One with a single offer holds none while it
+    /// waits.
     pub(super) fn has_several(&self) -> bool {
         self.parts.len() > 1
     }

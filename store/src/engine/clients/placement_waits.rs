@@ -75,7 +75,7 @@ impl PlacementWait {
         self.missing.retain(|id, _| members.contains(id));
     }
 
-    /// A node that does not answer.
+    /// A node that does not answer. The wait then fails as unreachable, instead of running into its timeout.
     pub(super) fn silent_peer(&self, now_ms: u64) -> Option<NodeId> {
         let is_silent = |peer: &PeerProgress| now_ms.saturating_sub(peer.heard_ms) >= SILENT_MS;
         self.missing.iter().find(|(_, peer)| is_silent(peer)).map(|(id, _)| *id)
@@ -163,7 +163,8 @@ impl PlacementWaits {
         let Some(peer) = wait.missing.get_mut(&from) else { return };
         match response {
             // A confirmation of an earlier entry may answer a question that had this number before a restart. Accepting
-            // it would end the wait while that folder lacks the entry.
+            // it would end the wait while that folder lacks the entry. A confirmation names no path, so only the entry
+            // can be compared.
             PeerResponse::Placed { index } if index >= wait.goal.index => {
                 wait.missing.remove(&from);
             }

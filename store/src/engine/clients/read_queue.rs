@@ -37,8 +37,8 @@ pub(in crate::engine) struct ReadQueue {
 }
 
 impl ReadQueue {
-    /// For one run. Its questions have numbers of their own, so that an answer to a former run is not
-    /// taken for one to this run.
+    /// For one run. Its questions have numbers of their own, so that an answer to a former run is not taken for one to
+    /// this run: they count on from the incarnation, a random 64-bit number.
     pub(in crate::engine) fn of(incarnation: Incarnation) -> Self {
         let last_id = ReadId::new(incarnation.get());
         Self { waiting: Vec::new(), asked: None, applying: Vec::new(), last_id }
@@ -77,7 +77,8 @@ impl ReadQueue {
         self.applying.push((index, reads));
     }
 
-    /// The log could not confirm these reads: they are asked about once more, then refused.
+    /// The log could not confirm these reads: they are asked about once more, then refused. The second question needs
+    /// no pause: while no leader is known, the log keeps it for up to two election timeouts.
     pub(super) fn retry(&mut self, reads: Vec<QueuedRead>) {
         for read in reads {
             let tries = read.tries + 1;

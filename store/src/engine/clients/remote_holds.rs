@@ -68,6 +68,7 @@ impl Engine {
             None if is_listing => Err(Answer::Unreachable(format!(
                 "{name} is offline or does not answer, and only {name} knows its held files. Try again when it is back"
             ))),
+            // The level only identifies a release that can list a hold. Untracking has nothing to do with it.
             Some(status) if is_listing && status.rules.known().newest < Level::UNTRACK => {
                 Err(Answer::Blocked(format!(
                     "{name} runs an older version of Pickbox, which cannot list all files of a hold"
@@ -110,6 +111,8 @@ impl Engine {
                 PeerResponse::OverwritesDecided { count: logged(count) }
             }
             Answer::NoHold(why) => PeerResponse::NoHold { why },
+            // Only defensive: a decision has no other answers. The asker would wait for its timeout, and then say that
+            // the outcome is unknown.
             _ => PeerResponse::Unknown,
         };
         self.respond_to_peer(from, number, response)

@@ -30,9 +30,11 @@ impl Engine {
                 (request.reply)(Answer::Status(Box::new(status)));
             }
             Query::Cluster => self.request_cluster_status(request)?,
+            // Holds are this host's own state, so they need no read. The same goes for `Lost`.
             Query::Held => (request.reply)(Answer::Held(self.holds()?)),
             // Only the host that has a hold knows its files. Its status is fetched first, to learn whether it is online
-            // and new enough; then the request is sent on to it.
+            // and new enough; then the request is sent on to it. `holder_of` is `None` unless the id names another
+            // member, so all other requests are decided here.
             Query::HeldFiles { hold, .. }
                 if self.holder_of(&HoldChoice::One(hold.clone())).is_some() =>
             {
@@ -49,7 +51,11 @@ impl Engine {
                 let answer = self.approve(&choice)?;
                 (request.reply)(answer);
             }
+            // The first deletions of an accident were committed before the hold began: they *escaped* it. A rejection
+            // restores them too, and its answer waits a while for that.
             Query::Reject(choice) => self.reject_with_escaped(Decider::Client(request), &choice)?,
+            // An *order* to pause or resume is stored on this disk and sent to the others beside the log, so it works
+            // without a majority.
             Query::SetPause(scope, why) => {
                 let answer = self.order(scope, why)?;
                 (request.reply)(answer);
@@ -79,8 +85,9 @@ impl Engine {
             Query::Why(path) => self.why(request, &path)?,
             Query::SetHook(status) => (request.reply)(self.set_hook(*status)),
             Query::ClearHook(name) => (request.reply)(self.clear_hook(&name)),
-            // Without a board of alerts (the cluster is too old, or no hook could use one) there is nothing to change.
-            // The next arm tells the client so.
+            // There is no board of alerts while some members could not read such an entry, or while no host has a hook
+            // that reports alerts. The next arm then tells the client so. It answers from what this node has applied,
+            // without a majority.
             Query::ChangeAlerts(change) if self.index.alert_board().is_some() => {
                 self.take_write(ApiWrite::new(request, Op::Alerts(change)));
             }
@@ -118,8 +125,8 @@ impl Engine {
 
     /// Queues a write for the next proposal, or refuses it.
     pub(in crate::engine) fn take_write(&mut self, write: ApiWrite) {
-        // All halts that stop writes must be mild, since a pause may coincide with one under which this node could not
-        // see the write through.
+        // Several halts can hold at once, and `halted_answer` names only the first. So each one in force has to be
+        // mild: an admin's pause may coincide with a halt under which this node could not see the write through.
         let is_exempt =
             passes_mild_halts(&write) && self.gates().stopping(Activity::Write).all(is_mild);
         if let Some(refusal) = self.halted_answer(Activity::Write)
@@ -145,6 +152,7 @@ impl Engine {
     /// Answers all waiting clients, because the node stops.
     pub(in crate::engine) fn give_up_requests(&mut self) {
         let answer = Answer::Unavailable("the daemon is stopping".into());
+        // These are the queued writes. Those of the proposal in flight are not among them.
         for write in self.outbound.api_writes.take_all() {
             write.answer(answer.clone());
         }
@@ -152,6 +160,7 @@ impl Engine {
         self.clients.barriers.flushes.give_up(&answer);
         // A report about a path is useful even without the facts of the other nodes.
         self.clients.barriers.path_reports.answer_all();
+        // Requests about other hosts' holds get an answer of their own: a decision may or may not have taken effect.
         self.clients.barriers.decisions.give_up(|_| true);
         self.cluster.peer_statuses.give_up(&answer);
         self.clients.barriers.waits.give_up(&answer);
@@ -180,6 +189,7 @@ fn passes_mild_halts(write: &ApiWrite) -> bool {
         // wants: without it, the service could be neither stopped nor handed over. And alerts must still be recorded.
         Op::Service(_) | Op::Alerts(_) => true,
         // A running command would lose its lock without renewals, and others would wait for one that is not released.
+        // `keeps_lock` is true only for these two. A new lock is refused: nothing that runs depends on it yet.
         _ => write.keeps_lock(),
     }
 }

@@ -35,7 +35,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::state::Engine;
 
-/// Transactions that may wait for versions.
+/// Transactions that may wait for versions. Each keeps up to an entry of bytes in memory, and takes drafts.
 const RETURNING_MAX: usize = 16;
 /// Versions begun in one pass, some 50 us each.
 const BEGUN_PER_PASS: usize = 64;
@@ -82,8 +82,9 @@ impl Engine {
         asked.steps = with_attributes(asked.steps, &found);
         // The bytes of versions get only the room that the steps leave in the entry.
         let taken = CHANGE_FRAME_BYTES + asked.bytes(size);
-        // The added steps cannot be used yet. `rights_of` makes a somewhat larger operation for each, which needs room
-        // too.
+        // The added steps cannot be used yet. None is the client's own, since `restore_refusal` refuses those at this
+        // level. `rights_of` makes a larger operation for each: `RIGHTS_BYTES`, in place of the `PART_BYTES` that
+        // `taken` has for the step.
         if self.index.level() < Level::RULES {
             let added = asked.steps.extract_if(.., |step| matches!(step, Step::Attributes(..)));
             paths.extend(added.map(|step| step.target().clone()));
@@ -140,6 +141,7 @@ impl Engine {
                 let new = Incoming { body, attributes, inline: None };
                 Ok(RestoredContent::Version(format!("{path}@{index}"), new))
             }
+            // `there` lists the versions that the path does have. Without any, there are no others to suggest.
             Err(none) if none.there.is_empty() => Err(FileRefusal::NotFound(path.clone())),
             Err(none) => Err(FileRefusal::NoVersion(none)),
         })
@@ -160,7 +162,8 @@ impl Engine {
     }
 
     /// Whether a transaction can get all offers that it needs. Their number is limited, so two that each hold some and
-    /// need more would wait for each other. One with a single offer holds nothing while it waits.
+    /// need more would wait for each other. One with a single offer holds nothing while it waits. `ahead` has the
+    /// transactions that are on offer, and only those with several contents delay this one.
     fn may_propose(&self, restore: &PendingRestore) -> bool {
         restore.large_count() < 2
             || !self.clients.drafts.ahead.iter().any(PendingTransaction::has_several)
@@ -225,7 +228,8 @@ impl Engine {
             // draft is removed when it is old.
             let _ = filled.try_send(FilledDraft { position, answer });
         });
-        // The engine is its own client here, and the query is only a placeholder.
+        // The engine is its own client here. The query and its freshness are only placeholders, since the content is
+        // known. No bytes are announced (0), because the size of the content counts.
         let query = Query::File(FileQuery::Draft { from: None, announced_bytes: 0 });
         let request = Request { query, freshness: Freshness::Local, reply };
         self.begin_draft_of(request, Some((content, size)), 0)
@@ -281,6 +285,7 @@ impl Engine {
         let mut contents = contents.into_iter();
         let asked = asked.map(|_| match contents.next() {
             Some(RestoredContent::Here(content)) => content,
+            // These two arms are never reached: every content is complete by now, and each step has one.
             Some(RestoredContent::Version(_, new)) => FileContent::Here(new),
             None => FileContent::Here(self.incoming_bytes(Vec::new())),
         });
@@ -324,8 +329,9 @@ impl Engine {
     /// the same entry, so that no node shows the new bytes with the former permissions. They come after the bytes, so
     /// that the history keeps the displaced version with its own permissions.
     ///
-    /// RACE: if a directory takes the place of one of the files, or a lock is taken, before the entry is
-    /// applied, the bytes stay as they are, and a file may have the former mode.
+    /// RACE: if a directory takes the place of one of the files, or a lock is taken, before the entry is applied, the
+    /// transaction is refused, but these operations are not part of it. A file may then keep its bytes and get the old
+    /// version's mode.
     pub(in crate::engine) fn rights_of(&self, write: &ApiWrite) -> Result<Vec<Op>, Fatal> {
         let Op::Transact(asked) = &write.op else { return Ok(Vec::new()) };
         let mut ops = Vec::new();
@@ -341,6 +347,7 @@ impl Engine {
                 && is_other(&record.attributes, attributes)
             {
                 let attributes = attributes.clone();
+                // The time stays as the write of the bytes has left it.
                 let keep = Keep::MTIME;
                 ops.push(Op::Attributes { id: found.id, attributes, keep });
             }

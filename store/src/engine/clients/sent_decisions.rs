@@ -39,7 +39,8 @@ impl SentDecisions {
     }
 
     /// Passes the answer of a node on to the client, if the request with that number went to that node and still waits.
-    /// Numbers begin anew with each run, so a late answer of another node could otherwise pass for the holder's.
+    /// Numbers begin anew with each run, so a late answer of another node could otherwise pass for the holder's. An
+    /// answer of the same holder to a request of the former run is not told apart.
     pub(in crate::engine) fn answer(&mut self, from: NodeId, number: u64, answer: Answer) {
         let mut found = self.waiting.extract_if(number..=number, |_, sent| sent.holder == from);
         if let Some((_, sent)) = found.next() {

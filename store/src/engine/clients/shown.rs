@@ -106,7 +106,8 @@ impl Engine {
         let outdated = self.inbound.outdated.all().next().map(|(since, _)| since);
         let placed = match self.inbound.unplaced.since().into_iter().chain(outdated).min() {
             // The folder is not compared with the log yet: at the start, after an outage, or while the content of an
-            // ignore file is missing. The lists of files may then be incomplete, so the last known answer stands.
+            // ignore file is missing. The lists of files may then be incomplete, so the last answer of this run stands.
+            // After a start that is zero.
             _ if !self.is_live() || self.is_recovering() || self.misses_rules() => {
                 self.inbound.unplaced.floor
             }
@@ -118,10 +119,12 @@ impl Engine {
             Some(since) => Index::new(since.get().saturating_sub(1)),
             None => position,
         };
+        // Only defensive: an entry that is not applied must never count as placed.
         placed.min(position)
     }
 
-    /// Tells the log which entries this node has applied and placed, if that has changed.
+    /// Tells the log which entries this node has applied and placed, if that has changed. The log delivers only a
+    /// bounded amount beyond `applied`. It passes `placed` on to the leader, for the status and the metrics.
     pub(in crate::engine) fn report_progress(&mut self) -> Result<(), Fatal> {
         self.review_outdated()?;
         let applied = self.index.position().index;
@@ -131,6 +134,8 @@ impl Engine {
             self.metrics.reported = (applied, placed);
             self.out.push_back(Outgoing::Log(Command::Progress { applied, placed }));
         }
+        // A folder that is new to this node is *filling* until it has had all files once, and is not to be served
+        // meanwhile. That may have ended with this progress.
         self.advance_filling()
     }
 
@@ -147,6 +152,8 @@ impl Engine {
         // A host that rejoins, or whose disk was restored, has files without rows. Until such a file is read, nothing
         // shows that the log has deleted it. So a wait would succeed beside deleted files. Only a `former` folder,
         // which was this node's own, has such leftovers. In any other, a file that the log lacks is an edit.
+        // `has_adopted` says that all of them are compared. `Vouch` is allowed as soon as the scan has ended, while
+        // large files may still be hashed.
         let has_unknown_files = self.adopts_former() && !self.has_adopted();
         Ok(FolderProgress {
             placed: self.placed_index(),
@@ -196,13 +203,15 @@ impl Engine {
     /// The answer for one path, while `whole`, the answer for the whole folder, is no.
     fn shows_path(&self, goal: &mut WaitGoal, whole: Shown) -> Result<Shown, Fatal> {
         // An entry that is not applied yet may change any path, and none of its files is listed as awaited. So the
-        // search would find nothing and say yes. Of the halts that stop placing, only a pause and the wait for the
-        // folder's own permissions get here; the others were answered by the caller.
+        // search would find nothing and say yes. While placing is stopped, only the answer for the whole folder is
+        // given. Of those halts, only a pause and the wait for the folder's own permissions get here; the caller has
+        // answered the others.
         if !self.may(Activity::Place) || self.index.position().index < goal.index {
             return Ok(Shown::NotYet);
         }
         goal.files.retain(|id| self.is_awaited(*id, goal.index));
         if goal.files.is_empty() {
+            // The path, or a directory above it, is a symlink in the log or on this disk. Links below it do not count.
             if self.has_symlink(&goal.below)? {
                 // A symlink can mean any file, so the whole folder counts. But `shows` has found that the path leads to
                 // no mount, and the files under mounts must not block it.
@@ -325,6 +334,8 @@ impl Engine {
                 return Ok(words);
             }
         }
+        // No file is to blame. Unless owners are being corrected, the usual cause is that the node cannot vouch yet,
+        // and the last message assumes so.
         let correction = self.awaited_correction(&goal.below)?;
         Ok(correction
             .unwrap_or_else(|| format!("{} has just started and is catching up", self.name)))

@@ -32,15 +32,19 @@ impl Engine {
     /// everything but what awaits a person.
     fn undecided(&self) -> usize {
         let flights = self.outbound.in_flight.iter().flat_map(|in_flight| &in_flight.flights);
+        // Rows with pending work, except those that are held, refused, or wait for an operator.
         self.pending.active_count()
             // Rows of holds that a person has decided, until the decision is carried out.
             + self.decided_count()
             + self.cuts.pending_count()
+            // Work without a pending row: files sent as a copy and not compared again, restores after a rejection,
+            // times of directories, and the removal of ignored files from the tree.
             + self.other_outgoing().count()
             // Rows that are in flight are counted above. `Api` is a client's write. `Forgotten` is an operation whose
             // outcome no row or client awaits, such as the time of a directory; the log lacks it all the same.
             + flights.filter(|flight| matches!(flight, Flight::Api(_) | Flight::Forgotten)).count()
             + self.outbound.api_writes.len()
+            // Files that placing has moved out of the folder, and that have no row yet. They may hold edits.
             + self.inbound.rowless_count()
             // Before the first scan, or while the content of an ignore file is missing, there may be unknown changes.
             + usize::from(!self.has_scanned())
@@ -49,11 +53,14 @@ impl Engine {
 
     /// The rows about which a person has yet to decide.
     fn awaiting_person(&self) -> usize {
+        // `decided_count` counts a part of the held rows. An operator decides about the files that were in the folder
+        // before the node joined, and differ from the log.
         self.pending.held_count() - self.decided_count() + self.pending.awaiting_operator_count()
     }
 
     /// The part of the status that the store knows.
     pub(in crate::engine) fn store_status(&mut self) -> Result<StoreStatus, Fatal> {
+        // Both lists are kept lazily, and might still name files that are settled and mounts that are gone.
         self.review_outdated()?;
         self.review_mounts()?;
         let mut waiting = self.waiting(NAMED_MAX)?;
@@ -75,7 +82,8 @@ impl Engine {
         let counts = self.index.counts();
         let history = self.disk.history.held();
         let notices = self.notices()?;
-        // Counted among the unplaced and blocked files, so that a halted node never looks up to date.
+        // Counted among the unplaced and blocked files, so that a node that cannot follow the log never looks up to
+        // date.
         let trouble = self.troubles().len();
         let wide = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         Ok(StoreStatus {
@@ -100,6 +108,7 @@ impl Engine {
             alarms,
             holds,
             busiest,
+            // For clients, "live" means that the start is complete. That is later than `is_live`.
             live: self.has_scanned(),
             folder: self.folder_condition(),
             disk: self.disk(),
@@ -132,9 +141,13 @@ impl Engine {
         alarms: &mut Vec<Alarm>,
         holds: &[HoldLine],
     ) -> Result<(), Fatal> {
+        // An ignore file cannot be decoded, so the new files below it are not sent.
         alarms.extend(self.undecodable_alarm());
+        // Changes were undone here, because another host is the writer of their directory.
         alarms.extend(self.set_aside_alarm());
+        // Cuts include open files in spite of a rule `open=skip`.
         alarms.extend(self.overridden_rule_alarm());
+        // This host runs a service whose directory is not replicated, as when it is ignored.
         alarms.extend(self.unreplicated_alarm()?);
         if !self.mounts.hiding().is_empty() {
             alarms.push(covered::alarm(&self.name));
@@ -185,6 +198,7 @@ impl Engine {
 
     /// Problems that a person has to solve.
     fn alarms(&self) -> Vec<Alarm> {
+        // A halt that normally ends by itself, such as those of a start, has no alarm.
         let of_halt = |halt: Halt| Some(Alarm::new(halt.alarm()?, self.halt_line(halt)));
         let others = [
             (ProblemKind::DigestsDiffer, self.digest_trouble()),
@@ -204,7 +218,9 @@ impl Engine {
     ) -> Result<(), Fatal> {
         self.report_long_lists(alarms, waiting)?;
         alarms.extend(self.account_alarms());
+        // Files whose owners could not be corrected yet.
         waiting.extend(self.uncorrected_lines()?);
+        // Updates of git refs that have lost a conflict.
         self.report_lost_refs(alarms, waiting)?;
         self.report_databases(alarms, waiting)
     }
@@ -290,10 +306,13 @@ impl Engine {
     /// Problems of the whole node that count as one blocked change each.
     fn troubles(&self) -> Vec<String> {
         let gates = self.gates();
+        // A pause does not count, since it is wanted and has its alarm. Nor do the halts that end by themselves, or
+        // `ExistingFiles`, whose files are pending themselves.
         let halts = gates.halts().filter(|halt| halt.counts_as_blocked());
         let mut lines: Vec<_> = halts.map(|halt| self.halt_line(halt)).collect();
         if !gates.halts().any(|halt| halt == Halt::Outvoted) {
-            // A digest that differs from a minority's stops nothing here, so no halt names it. If the node is outvoted,
+            // A differing digest stops nothing here unless this node is outvoted, so no halt names it. It counts all
+            // the same: the hosts disagree about the tree, and the line says where to look. If the node is outvoted,
             // the halt has the same line.
             lines.extend(self.digest_trouble());
         }
@@ -305,11 +324,14 @@ impl Engine {
         let mut lines = self.troubles();
         let hiding = self.mounts.hiding();
         lines.extend(hiding.iter().take(limit).map(|point| format!("{point}: {}", covered::CAUSE)));
+        // Corrupt files whose repair is not under way: no host has a sound copy, or the file is in use.
         lines.extend(self.beyond_repair().take(limit));
         let is_alarm = |why: &Explanation| why.health == HealthRule::Alarm;
         // Alarms are searched for much further than other work, so that a long queue does not hide them.
         let alarms = self.items_outside_holds(CHECKED_MAX).filter(|(_, why)| is_alarm(why));
         // Holds have their own lines, and refused paths are among those that are left out, which follow.
+        // `items_outside_holds` still has the rows of decided holds, which keep their reason until the decision is
+        // carried out.
         let others = self.items_outside_holds(limit).filter(|(_, why)| {
             !is_alarm(why)
                 && !matches!(
@@ -318,7 +340,8 @@ impl Engine {
                 )
         });
         let mut items: Vec<_> = alarms.take(limit).chain(others).collect();
-        // A long queue of arriving files must not hide what waits in the other direction.
+        // A long queue of arriving files must not hide what waits in the other direction. `others` has up to `limit`
+        // items of each direction, and the arriving ones come first.
         items.sort_by_key(|(_, why)| why.code == Reason::Placing && !is_alarm(why));
         for (item, why) in items.into_iter().take(limit) {
             lines.push(self.pending_line(item, &why)?);

@@ -11,11 +11,14 @@ impl Engine {
         let applied = self.index.position().index;
         self.clients.content_reads.close_unused(now_ms);
         self.drafts_tick();
+        // The leader measures the time of each lock, so it has to notice new and renewed ones.
         self.count_locks();
         self.clients.hooks.pass_time(now_ms);
         self.update_roster();
         self.mirrors_tick();
         self.clients.reads.refuse_late(now_ms, applied);
+        // Approvals and rejections of another host's hold that got no answer. The client is told that the outcome is
+        // unknown.
         self.clients.barriers.decisions.give_up(|sent| sent.until_ms <= now_ms);
         self.flushes_tick()?;
         self.waits_tick()
@@ -32,7 +35,9 @@ impl Engine {
             changes,
             hooks,
             mirrors,
+            // This request waits for a change of the list of mirrors, without a timeout.
             mirror_follower: _,
+            // `roster_deadline` covers it.
             roster_report: _,
             lock_clocks,
         } = &self.clients;
@@ -40,11 +45,16 @@ impl Engine {
         // tick at all.
         let waits = content_reads.is_active()
             || reads.len() > 0
+            // A `flush`, `wait`, `why` or decision about a remote hold has a timeout.
             || barriers.is_active()
+            // The clock of a new or renewed lock starts only with the next pass. If the engine slept, the lock of a
+            // dead holder would last that much longer.
             || lock_clocks.is_starting();
         [
             self.next_tick(waits),
             drafts.due_ms(),
+            // A client that follows changes gets an empty answer then. The pass sends it, so the tick has no step for
+            // it.
             changes.due_ms(),
             hooks.due_ms(),
             self.roster_deadline(),

@@ -51,6 +51,7 @@ impl Engine {
                 return Ok(VersionRead::Piece(data));
             }
             Checked::Right(data) => {
+                // The limit is on fetches in a row that bring nothing. A long read may lose its source several times.
                 version.fetches = 0;
                 VersionRead::Piece(data)
             }
@@ -121,7 +122,8 @@ impl Engine {
                     version.rejected.push(source.stat);
                     self.doubt(&source, range.content)?;
                 }
-                // A file of the folder is closed between two pieces: while it is open, it counts as being in use.
+                // A file of the folder is closed between two pieces: while it is open, it counts as being in use, and a
+                // slow client would delay work that needs it unused, such as patching it in place.
                 (read @ Checked::Right(_), Origin::Folder(_)) => return Ok(read),
                 (read, _) => {
                     version.source = Some(source);
@@ -180,6 +182,7 @@ impl Engine {
             return Ok(None);
         }
         // A service's file that travels as patches is changed in place, so it would have moved on before it is read.
+        // The fetch that follows has the content worker make the version from the patches.
         if self.disk.history.patches().has(range.content) {
             return Ok(None);
         }
@@ -201,8 +204,8 @@ impl Engine {
             Origin::History => {
                 self.out.push_back(Outgoing::Content(ContentCommand::Verify(content)));
             }
-            // The fetch that follows finds this file and reports it as arrived. It is released then, so that the next
-            // fetch gets a new one.
+            // The fetch that follows finds this file and reports it as arrived. `read_content_came` then releases it,
+            // unless a file or a repair waits for it, so that the next fetch gets a new one.
             Origin::Staging => {}
         }
         Ok(())
@@ -248,6 +251,8 @@ impl Engine {
     /// it from staging by its name, so they would have to fetch it again.
     pub(in crate::engine) fn release_fetched(&mut self, content: ContentId) {
         if !self.inbound.stuck.wants(content) && !self.scrubs.wants(content) {
+            // Dropping it would also end a fetch that has begun again. Such a content is left to the sweep of staging,
+            // which checks whether it is still wanted.
             self.release_unless_coming(content);
         }
     }
@@ -266,14 +271,14 @@ impl Engine {
             FetchFailure::Busy => "too many files are being fetched; try again later",
         };
         let reads = &self.clients.content_reads;
-        // A reader that has a file open does not depend on this fetch. If no reader or draft lacks the content, the
-        // fetch was for placing or a repair, which go on waiting for it.
+        // If no reader or draft lacks an open file for the content, the fetch was for placing or a repair, which go on
+        // waiting for it. Otherwise all who wait for the content are refused together, even one that has a file open.
         let lacks =
             |range: ContentRange| range.content == content && reads.file_of(range).is_none();
         if !reads.ranges().chain(self.clients.drafts.ranges()).any(lacks) {
             return;
         }
-        // Otherwise the worker would go on asking for it.
+        // This ends the fetch unless a file or a repair wants it. Otherwise the worker would go on asking for it.
         self.release_unwanted(Some(content));
         self.forget_open(content);
         for reader in self.clients.content_reads.take_waiting(content) {

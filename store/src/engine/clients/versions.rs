@@ -34,7 +34,8 @@ const PAGE_BYTES_MAX: usize = 64 * 1024;
 impl Engine {
     /// The name of a node, or its number if the log does not know it.
     pub(in crate::engine) fn author_name(&self, node: NodeId) -> String {
-        // A founder opens its first run before the log has named any member.
+        // A *session* is the log's record of a node's last run, with its name. It covers a node that is not in the list
+        // of members, such as a founder, which opens its first run before the log has named any member.
         let sessions = self.index.sessions();
         let members = self.index.members();
         let is_known =
@@ -83,6 +84,7 @@ impl Engine {
             mtime: mtime_of(&row.body, row.attributes.mtime),
             wall_ms: None,
             has_older: false,
+            // `Lost`: the version lost a conflict in which no copy could be made.
             made: if row.reason == Reason::Lost { ChangeKind::Conflict } else { ChangeKind::Write },
             bytes: if is_here { Availability::Kept } else { Availability::Gone },
         })
@@ -105,12 +107,16 @@ impl Engine {
         })
     }
 
-    /// Whether the folder, staging or the history holds a content, as far as is known without reading.
+    /// Whether the folder, staging or the history holds a content, as far as is known without reading. It may be a
+    /// false no, after a failed look or beyond `HOLDERS_MAX` files. That only understates what this node has, in
+    /// listings and in the extent of its history: a read makes its own search.
     pub(in crate::engine) fn has_bytes(&self, content: ContentId) -> Result<bool, Fatal> {
+        // `has_version` includes versions that are packed, or exist only as patches.
         if self.disk.history.has_version(content) || self.look_in_staging(content).surely_exists() {
             return Ok(true);
         }
         for id in self.index.holders_of_content(content, HOLDERS_MAX)? {
+            // The log's version of this file may be unplaced or edited here, so the row has to confirm it.
             if let Some(local) = self.row_of(id)?
                 && self.row(local)?.and_then(|row| row.content()) == Some(content)
             {
@@ -167,7 +173,8 @@ impl Engine {
         path: &RelPath,
         index: Index,
     ) -> Result<Option<Body>, Fatal> {
-        // The history only approximates renames, so it is asked only if the exact past has no answer.
+        // The history only approximates renames, so it is asked only if the exact past has no file there. That includes
+        // a path that was empty at `index`: it then gives the version that its present file had under another name.
         Ok(match self.exact_entry(path, index)? {
             Some(exact) => Some(exact.state.body),
             None => self.version_at(path, index)?.map(|version| version.body),
@@ -189,7 +196,8 @@ impl Engine {
         }
         let made = current.as_ref().map(Record::made);
         // An entry may make and displace several versions of a path; the last one counts. That is the current one, if
-        // this entry made it.
+        // this entry made it. This comes before the exact past, which shows only what the entry left, not a version
+        // that it displaced again.
         let made_by_entry = rows.iter().filter(|row| row.made == index && made != Some(index));
         if let Some(row) = made_by_entry.max_by_key(|row| row.key) {
             return Ok(Some(FileVersion::of_row(row.clone())));
@@ -214,7 +222,7 @@ impl Engine {
 
     /// What the exact past has at a path, if it reaches back to that index. For an entry that is pruned or not applied
     /// yet, its rows would give a wrong version. `check_exact` alone accepts the newest entry even if the cluster
-    /// records no exact past.
+    /// records no exact past. In such a cluster only the history and the records answer.
     fn exact_entry(&self, path: &RelPath, index: Index) -> Result<Option<StateAt>, Fatal> {
         let is_exact = self.index.past().is_some() && self.index.check_exact(index).is_ok();
         Ok(if is_exact { self.index.entry_at(path, index)? } else { None })

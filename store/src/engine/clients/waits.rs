@@ -31,7 +31,8 @@ impl Engine {
             (request.reply)(Answer::Busy);
             return Ok(());
         }
-        // The client is about to use the files, so their owners must fit the host's accounts as they are now.
+        // The client is about to use the files, so their owners must fit the host's accounts as they are now. The times
+        // of directories are set by `directory_times_pass`, which runs before any wait is answered.
         self.refresh_accounts();
         let number = self.clients.barriers.waits.next_number();
         let until_ms = self.clock.now_ms.saturating_add(timeout_ms);
@@ -63,7 +64,8 @@ impl Engine {
                 continue;
             };
             // Once this folder has shown the entry, its part is done, and only the other nodes are waited for. A second
-            // look could say no again, as after a rejected deletion, and undo what was already achieved.
+            // look could say no again, as after a rejected deletion, whose files have to be placed again, and undo what
+            // was already achieved.
             let state = if wait.here { Shown::Yes } else { self.shows(&mut wait.goal, progress)? };
             wait.here = matches!(state, Shown::Yes);
             match state {
@@ -92,7 +94,8 @@ impl Engine {
         index: Index,
         below: &RelPath,
     ) -> Result<PeerResponse, Fatal> {
-        // A client is about to use the files, so their owners and the times of their directories must be right.
+        // A client is about to use the files, so their owners and the times of their directories must be right. This
+        // answer is given at once, so it cannot leave the times to the pass.
         self.refresh_accounts();
         self.hurry_directory_times()?;
         let asked = WaitGoal::new(index, below.clone());
@@ -144,6 +147,8 @@ impl Engine {
         self.outbound.pace.heard(peer, None);
         self.clients.barriers.path_reports.skip_peer(peer);
         self.path_reports_pass();
+        // Requests about that node's holds end too. The client of a decision is told that it may or may not have taken
+        // effect.
         self.clients.barriers.decisions.give_up(|sent| sent.holder == peer);
         self.cluster.peer_statuses.skip_peer(peer);
         // Ends the node's part in measuring how long an edit takes to spread.
@@ -153,6 +158,7 @@ impl Engine {
     /// Repeats questions to other nodes, and ends waits whose time is over.
     pub(in crate::engine) fn waits_tick(&mut self) -> Result<(), Fatal> {
         let now_ms = self.clock.now_ms;
+        // No message says that the wait on another node has ended. Its question just stops being repeated.
         self.clients.barriers.waits.forget_owed(now_ms);
         let members = self.peers();
         for number in self.clients.barriers.waits.numbers() {
@@ -163,7 +169,8 @@ impl Engine {
             wait.keep_members(&members);
             let question = wait.goal.question();
             let is_late = wait.is_late(now_ms);
-            // A living node answers each repetition, even if only with its reason to wait.
+            // A living node answers each repetition, even if only with its reason to wait. This is tested before the
+            // timeout, because it says more.
             if let Some(id) = wait.silent_peer(now_ms) {
                 let why = format!("{} does not answer", self.member_name(id));
                 self.clients.barriers.waits.end(number, Answer::Unreachable(why));

@@ -82,6 +82,8 @@ impl Engine {
     /// file.
     fn cut_by(&self, path: &RelPath) -> Option<String> {
         let services = self.index.services().all();
+        // `unsent` is the latest turn, unless its host has reported that the log has all its changes. No more cuts come
+        // then.
         let turn = services.iter().find(|service| path.is_within(&service.directory))?.unsent()?;
         (turn.cuts == CutMode::On).then(|| turn.node.clone())
     }
@@ -144,8 +146,8 @@ impl Engine {
         self.ignore_reasons(path, is_directory, &mut reasons)?;
         let is_file = stat.is_surely(|stat| stat.kind == stat::Kind::File);
         // SQLite databases and their side files (journals) do not wait for their close, so being open explains nothing.
-        // The daemon is confined, so the client looks up which programs have the file open. Only a regular file is
-        // opened for the test.
+        // The daemon is confined, so the client looks up which programs have the file open; `hidden` says that `by` may
+        // lack some. Only a regular file is opened for the test.
         if is_file && self.is_open(path) && !self.is_side_file(path) && !self.is_database(row)? {
             reasons.push(Reason::Open { by: Vec::new(), hidden: true });
         }
@@ -153,6 +155,8 @@ impl Engine {
             .pending_at(path)?
             .into_iter()
             .map(Explanation::into_report)
+            // An account of the file that this host lacks or has yet to correct. That is kept by account, and is no
+            // pending work of the row.
             .chain(row.map_or(Ok(Vec::new()), |id| self.account_work(id))?)
             .take(REASONS_MAX)
             .collect();
@@ -238,7 +242,8 @@ impl Engine {
         } else if let Some(rule) = rule {
             let file =
                 if rule.file.is_root() { IGNORE_FILE.to_owned() } else { rule.file.to_string() };
-            // A presumed rule stands for one that is not known, so it has no line.
+            // A presumed rule has no line: its ignore file cannot be decoded, or this host has no record of the rule
+            // that kept the path ignored.
             let line = if rule.is_presumed() { 0 } else { rule.line.into() };
             reasons.push(Reason::Ignored { file, line, pattern: rule.pattern });
             // No rule matches any more, but the path stays ignored until a person releases it: it may be a secret.
@@ -254,7 +259,8 @@ impl Engine {
         if !self.has_scanned() {
             reasons.push(Reason::Starting);
         }
-        // Only a halt that needs a person is named. Those that end by themselves belong to the start.
+        // Only a halt that needs a person is named. Those that end by themselves belong to the start. `check` gives the
+        // first halt that stops placing, and those that need a person come first, so none is hidden.
         if let Some(halt) =
             self.gates().check(Activity::Place).err().filter(|halt: &Halt| halt.action().is_some())
         {
@@ -270,6 +276,8 @@ impl Engine {
                 let shown = at.to_string();
                 reasons.push(match why {
                     LeftOut::Special => Reason::Special(shown),
+                    // Both are a mount point or subvolume. They differ only in how that was found: by a `stat`, or by a
+                    // failed open.
                     LeftOut::Beyond | LeftOut::Mounted => Reason::Mounted(shown),
                     LeftOut::Unreadable(errno)
                     | LeftOut::Attributes(errno)
@@ -295,6 +303,7 @@ impl Engine {
             }
             (Some(seen), Found::Present(stat)) => !seen.same_content_hint(stat),
             (None, Found::Absent) => false,
+            // The file has appeared or gone, or the look has failed, so that nothing shows it to be unchanged.
             _ => true,
         })
     }

@@ -2,7 +2,7 @@
 //! or versions are about to be removed.
 //!
 //! Clocks order no changes, but old versions are removed by their age. So a clock that is far off causes an alarm, and
-//! its node removes no versions: one that is a month ahead would remove them all.
+//! while its node leads, no versions are removed by age: a clock that is a month ahead would remove them all.
 
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::alarm::Alarm;
@@ -22,7 +22,7 @@ const TRUSTED_MS: u64 = 24 * 60 * MINUTE_MS;
 type Offset = (NodeId, Option<i64>);
 
 /// Whether most members have about the same time as this node. `others` are all members but this one. One whose clock
-/// is unknown does not count as agreeing.
+/// is unknown does not count as agreeing. So a node that hears no majority is not trusted, and a lone node always is.
 fn is_trusted(others: &[Offset]) -> bool {
     let agrees =
         |(_, apart): &&Offset| apart.is_some_and(|apart| apart.unsigned_abs() <= TRUSTED_MS);
@@ -91,7 +91,8 @@ impl Engine {
         clocks.extend(told.filter_map(|(id, apart)| Some((id, apart?))));
         let off = off(&clocks);
         let Some((_, first)) = off.first() else { return Vec::new() };
-        // No majority agrees, so no single host can be named.
+        // No majority agrees, so no single host can be named. `first` is then this node's own clock, so the text gives
+        // the largest distance from that.
         if off.len() == clocks.len() {
             let far = off.iter().map(|(_, one)| one.abs_diff(*first)).max().unwrap_or_default();
             let text = format!(

@@ -1,11 +1,11 @@
 //! Checks that all nodes get the same state from the log: they compare their root digests at equal positions
 //! (promise P3).
 //!
-//! Each node reports the newest position that it has applied, when it rests there, and milestones on the way, so
-//! that busy nodes have positions in common. A node that finds a difference sends its own digest at that position
-//! to all, so that every node can count. If more than half of the members agree on another state, this node is
-//! wrong: it stops changing its folder and proposing, until it is restarted without that state. A node that finds
-//! a difference but no majority against itself reports the difference and continues.
+//! Each node reports the newest position that it has applied, when it rests there, and *milestones* (every 256th entry)
+//! on the way, so that busy nodes have positions in common. A node that finds a difference sends its own digest at that
+//! position to all, so that every node can count. If more than half of the members agree on another state, this node is
+//! wrong: it stops changing its folder and proposing, until it is restarted without that state. A node that finds a
+//! difference but no majority against itself reports the difference and continues.
 
 use pickbox_raft_core::ids::{Index, LogPosition, NodeId};
 
@@ -20,6 +20,8 @@ const TELL_MS: u64 = 5_000;
 const OUTVOTED_ROW: &str = "outvoted";
 
 impl Engine {
+    /// What must be equal on all nodes at this position: the digest of all records, mirrors and unfinished cuts, and
+    /// the level. Nodes with different levels would apply the next entry by different rules.
     fn state_digest(&self) -> StateDigest {
         let position = self.index.position();
         let digest = self.index.compared_digest();
@@ -57,7 +59,8 @@ impl Engine {
         self.set_meta(OUTVOTED_ROW, &bytes)
     }
 
-    /// Whether the other nodes do not know this node's position yet.
+    /// Whether the other nodes do not know this node's position yet. Nothing is reported while the start replays the
+    /// log (not `is_live`), when each position is outdated at once.
     pub(in crate::engine) fn has_digest_to_send(&self) -> bool {
         self.is_live() && self.cluster.comparison.told != self.index.position()
     }
@@ -102,8 +105,9 @@ impl Engine {
             return self.compare_at(mine);
         }
         if state.position.index > self.index.position().index {
-            // Compared when this node has applied that entry. For an earlier position, it has no digest any more.
-            // Only one report of each member is kept, and such a one would displace one that can still be compared.
+            // This node is behind. The report is compared later if it is of a milestone, or if this node rests at that
+            // entry. A report of an earlier entry is dropped: this node has no digest for it any more, and it would
+            // displace the one report that is kept of each member.
             self.cluster.comparison.hear(from, state);
         }
         Ok(())

@@ -69,13 +69,15 @@ fn judge(
 pub(in crate::engine) struct Comparison {
     /// The digests of this node at the last milestones.
     milestones: BTreeMap<Index, StateDigest>,
-    /// The last digest that each other member has reported.
+    /// The last digest that each other member has reported. It stays after the member has left, and counts only at its
+    /// own position.
     heard: BTreeMap<NodeId, StateDigest>,
     /// The last position that this node reported.
     pub(super) told: LogPosition,
     /// The earliest time of the next report.
     pub(super) next_tell_ms: u64,
-    /// The last position at which this node sent its digest to all because of a difference.
+    /// The last position at which this node sent its digest to all because of a difference. Without it, two nodes that
+    /// differ would answer each other for ever.
     pub(super) answered: LogPosition,
     /// The members that differed when they were last compared.
     pub(super) differing: Vec<NodeId>,
@@ -119,7 +121,8 @@ impl Comparison {
         indices
     }
 
-    /// Compares a state of this node with those of the others at the same position.
+    /// Compares a state of this node with those of the others at the same position. Applied entries are committed, so
+    /// their index identifies them without the term.
     pub(super) fn compare(&mut self, mine: StateDigest, members: usize) -> ComparisonResult {
         let there =
             self.heard.iter().filter(|(_, state)| state.position.index == mine.position.index);

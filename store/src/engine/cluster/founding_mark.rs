@@ -11,7 +11,8 @@ use pickbox_types::name::Name;
 
 use crate::engine::disk::state_dir::StateDir;
 
-/// The name of the mark. It has the level, so that a later release does not take a leftover mark for its own.
+/// The name of the mark. It has the level, so that a later release does not take a leftover mark for its own. That
+/// release would raise the level unasked, and close the way back.
 fn name(newest: Level) -> Name {
     Name::made(format!("founding.{newest}"))
 }

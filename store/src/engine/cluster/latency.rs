@@ -22,8 +22,9 @@ impl Engine {
     /// Begins to follow the edit that a sighting has just put into the outbox, if any. `before` is the last row that
     /// was in the outbox before the sighting.
     pub(in crate::engine) fn follow_edit(&mut self, before: Option<LocalId>) {
-        // If the last row is still `before`, the sighting has queued nothing. That older edit would be timed from now,
-        // and so too short.
+        // An edit goes to the end of the outbox. If the last row is still `before`, the sighting has queued nothing,
+        // and that older edit would be timed too short. This can still happen if the sighting took `before` out of the
+        // outbox; it only spoils one sample.
         if let Some(row) = self.pending.queued().next_back().filter(|row| Some(*row) != before) {
             self.metrics.latency.follow(row, self.clock.now_ms);
         }
@@ -57,7 +58,8 @@ impl Engine {
     }
 
     /// Waits no longer for a node, because it has placed the edit or cannot be reached. The measurement ends when no
-    /// node is left; `None` only checks for that.
+    /// node is left; `None` only checks for that. The result is thus the latency to the nodes that can be reached. If a
+    /// message is lost, a time limit ends the measurement (`end_late`).
     pub(in crate::engine) fn follow_until(&mut self, peer: Option<NodeId>) {
         self.metrics.latency.placed_by(peer, self.clock.now_ms);
     }

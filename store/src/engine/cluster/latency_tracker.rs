@@ -72,7 +72,9 @@ impl LatencyTracker {
         landed.map(|(index, _)| *index)
     }
 
-    /// This node has placed the edit or cannot be reached. The measurement ends with the last node.
+    /// Waits no longer for `peer`, which has placed the edit or cannot be reached. The measurement ends with the last
+    /// node, so it gives the latency to the reachable ones. `None` only checks for that end, which a cluster without
+    /// peers needs.
     pub(super) fn placed_by(&mut self, peer: Option<NodeId>, now_ms: u64) {
         let followed = self.followed.as_mut();
         let Some((_, missing)) = followed.and_then(|followed| followed.landed.as_mut()) else {

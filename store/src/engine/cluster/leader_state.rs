@@ -26,7 +26,8 @@ pub(in crate::engine) struct LeaderState {
     leader: Option<NodeId>,
     /// Whether this node leads.
     pub(in crate::engine) leads: bool,
-    /// The time at which the last leader was lost.
+    /// The time at which the last leader was lost. It is 0 until then, so the wait for the first leader counts from
+    /// this node's start.
     lost_ms: u64,
     /// The time until which nodes may still be reconnecting after an outage.
     reconnecting_until_ms: u64,

@@ -57,8 +57,9 @@ pub(super) fn upgrade_step(level: Level, members: &[(NodeId, Option<Level>)]) ->
     };
     let is_any_newer =
         members.iter().any(|(_, newest)| newest.is_some_and(|newest| newest > level));
-    // If nobody knows a newer level, those who answered hinder nothing. A silent member might know one, so the level
-    // does not count as settled.
+    // If nobody knows a newer level, those who answered hinder nothing. The level cannot be raised then, whatever a
+    // silent member knows. But `Settled` would tell the admin that the upgrade is finished, although that member may
+    // run another release.
     let hindering = if is_any_newer {
         which(|newest, level| newest.is_none_or(|newest| newest <= level))
     } else {

@@ -88,7 +88,8 @@ impl ClusterState {
 #[derive(Debug, Default)]
 pub(super) struct Metrics {
     pub(super) counters: Counters,
-    /// The last applied and the last placed entry, as reported to the log.
+    /// The last applied and the last placed entry, as reported to the log. The log paces its delivery of entries by
+    /// that, and the leader shows it for each member. It is kept here so that only changes are reported.
     pub(super) reported: (Index, Index),
     pub(super) stalls: StallDetector,
     pub(super) latency: LatencyTracker,

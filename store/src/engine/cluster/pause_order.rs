@@ -1,5 +1,5 @@
 //! The last order of a person to pause or resume replication, and the members that know it. The node that receives an
-//! order for all members repeats it until each has answered. Of two orders the later one counts.
+//! order for all members repeats it until each has answered. Orders go beside the log, so they need no majority.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize};
 /// An order to pause or to resume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
-    /// When, in milliseconds since 1970.
+    /// When, in milliseconds since 1970. Of two orders the later one counts; at equal times a node keeps the one that
+    /// it has. A new order gets a later time than the last one that its node knows, so a slow clock cannot make it lose
+    /// against that one.
     pub at_ms: u64,
     /// The node that received it.
     pub node: String,

@@ -114,7 +114,8 @@ fn example_status(path: &RelPath) -> NodeStatus {
         .with_alarms(vec![Alarm::new(ProblemKind::Stuck, "look")])
 }
 
-/// The response with the status of this node.
+/// The response with the status of this node. `path_hash` is a hash of the folder's path, by which the asker counts the
+/// hosts that have the folder elsewhere. `bounded` cuts the lists and texts, so that the response fits into a message.
 #[must_use]
 pub fn encode_node_status(number: u64, vitals: NodeStatus, path_hash: u64) -> Vec<u8> {
     let told = PeerResponse::NodeStatus(Box::new(vitals), path_hash).bounded();

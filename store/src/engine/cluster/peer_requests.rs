@@ -1,10 +1,10 @@
 //! Requests between the engines of two nodes, and their responses.
 //!
-//! They share the connection with the pages of a state ([`crate::engine::ENGINE_TAG`]): each node receives them in
-//! order, and a broken connection loses them, so senders repeat them. A request changes nothing on the node that
-//! answers it, except for a person's order to all nodes or decision about a hold or a snapshot, and a mirror's
-//! sign-off. The longest message of the connection bounds a request, and [`pickbox_types::why`] bounds the texts of a
-//! response.
+//! They share the connection with the pieces in which a node that is far behind gets the whole agreed state
+//! ([`crate::engine::ENGINE_TAG`]): each node receives them in order, and a broken connection loses them, so senders
+//! repeat them. A request changes nothing on the node that answers it, except for a person's order to all nodes or
+//! decision about a hold or a snapshot, and a mirror's sign-off. The longest message of the connection bounds a
+//! request, and [`pickbox_types::why`] bounds the texts of a response.
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
@@ -17,8 +17,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::engine::cluster::pause_order::Order;
 
-/// The version of requests and responses. A request of another version is answered with
-/// [`PeerResponse::Unknown`], a response of another version is dropped.
+/// The version of requests and responses. A request of another version is answered with [`PeerResponse::Unknown`], a
+/// response of another version is dropped. Single kinds were added without a new version. Each is sent only where it is
+/// understood, which the *level* (the version of the rules for applying the log) or the node's status shows.
 pub(in crate::engine) const QUESTIONS_VERSION: u8 = 1;
 
 /// A request to another node.
@@ -47,8 +48,9 @@ pub enum PeerRequest {
     Order(Order),
     /// The mode of the folder itself. A new node asks for it, so that its folder is no more open than the others.
     FolderMode,
-    /// A person approved a hold of the node: changes that it keeps back, such as a mass deletion. It is sent once, and
-    /// only if [`NodeStatus::accepts_decisions`], since older releases do not understand it.
+    /// A person approved a hold of the node: changes that it keeps back, such as a mass deletion. It is sent once,
+    /// since a repetition would be answered with `NoHold`. And it is sent only if [`NodeStatus::accepts_decisions`],
+    /// since older releases do not understand it.
     Approve {
         /// The id of the hold.
         hold: String,
@@ -73,7 +75,8 @@ pub enum PeerRequest {
         /// A snapshot from this entry on is another one of that name.
         before: Index,
     },
-    /// This mirror has ended a run with `--once`. There is no answer.
+    /// This mirror has ended a run with `--once`. The receiver notes that its absence is intended, and no failure.
+    /// There is no answer.
     MirrorSignsOff {
         /// Its name.
         name: String,
@@ -102,7 +105,8 @@ pub enum PeerResponse {
     Why(Box<NodeFacts>),
     /// The node does not support the version of the request.
     Unknown,
-    /// The status of the node, and a hash of its folder's path. That is zero up to 0.5.0.
+    /// The status of the node, and a hash of its folder's path, which is zero up to 0.5.0. By it, the asker counts the
+    /// hosts that have the folder at another path.
     NodeStatus(Box<NodeStatus>, u64),
     /// These contents are not on the node's disk, neither in the folder nor beside it.
     Lacks {
@@ -140,7 +144,8 @@ pub enum PeerResponse {
 
 impl PeerResponse {
     /// This response with its texts cut to their bounds, so that it fits into a message and a peer cannot fill this
-    /// node's memory.
+    /// node's memory. The lists of `Lacks` and `HeldFiles` are limited where they are made, and cutting them here would
+    /// change their meaning.
     pub(super) fn bounded(mut self) -> Self {
         match &mut self {
             Self::Waits { why } | Self::Blocked { why } | Self::NoHold { why } => cut(why),

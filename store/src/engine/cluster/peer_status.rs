@@ -16,16 +16,20 @@ impl Engine {
         &mut self,
         request: Request,
     ) -> Result<(), Fatal> {
+        // The latency of edits is measured only for a while after such a request, so the status would have none without
+        // this.
         self.looked_at();
         let peers = self.peers();
         self.cluster.peer_statuses.keep_members(&peers);
         for peer in peers {
             if self.cluster.peer_statuses.ask(peer, self.clock.now_ms) {
+                // The request needs no number, since any status serves all clients that wait.
                 self.ask_peer(peer, 0, PeerRequest::NodeStatus)?;
             }
         }
         self.cluster.peer_statuses.push(request);
-        // The queue is bounded, so all its clients get what is known by now.
+        // The queue is bounded, so all its clients get what is known by now. A node that has not answered counts as
+        // silent, as after a timeout, so the level is not raised without it.
         if self.cluster.peer_statuses.len() > STATUS_REQUESTS_MAX {
             return self.answer_status_requests();
         }

@@ -35,7 +35,8 @@ struct CachedStatus {
     is_unreachable: bool,
     /// Whether the answer must not be reused: the node was joining, or has confirmed a later entry since.
     is_outdated: bool,
-    /// A hash of the path of the node's folder; zero if that is unknown.
+    /// A hash of the path of the node's folder; zero if that is unknown. By it, the status counts the hosts that have
+    /// the folder at another path.
     path_hash: u64,
 }
 
@@ -170,13 +171,14 @@ impl PeerStatusCache {
         }
     }
 
-    /// Notes the hash of its folder's path that a node has sent with its status.
+    /// Notes the hash of its folder's path that a node has sent with its status. Call it after `take_status`, which
+    /// clears the hash.
     pub(super) fn note_path(&mut self, from: NodeId, path_hash: u64) {
         self.known.entry(from).and_modify(|known| known.path_hash = path_hash);
     }
 
-    /// A node has confirmed an entry to a client. The client must not be shown an earlier status next, so such a one is
-    /// not reused.
+    /// A node has confirmed an entry to a client. A status from before the node applied that entry would contradict
+    /// this, and is not reused. Whether the status shows the entry as placed is not checked.
     pub(super) fn note_confirmed(&mut self, from: NodeId, index: Index) {
         if let Some(CachedStatus { heard: Some((_, status)), is_outdated, .. }) =
             self.known.get_mut(&from)
@@ -185,7 +187,8 @@ impl PeerStatusCache {
         }
     }
 
-    /// Waits no longer for a node that cannot be reached. The next client causes a new request.
+    /// Waits no longer for a node that cannot be reached. The next client causes a new request, unless the last answer
+    /// is still fresh (`FRESH_MS`).
     pub(in crate::engine) fn skip_peer(&mut self, peer: NodeId) {
         if let Some(known) = self.known.get_mut(&peer) {
             known.asked_ms = None;

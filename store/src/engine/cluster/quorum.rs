@@ -20,6 +20,8 @@ impl InFlight {
             if let Flight::Api(_) = flight
                 && let Flight::Api(write) = std::mem::replace(flight, Flight::Forgotten)
             {
+                // Unlike `end_write`, this leaves the offers of its large contents alone. They were noted when it was
+                // proposed, and end with the outcome.
                 write.answer(Answer::Unknown);
             }
         }
@@ -72,7 +74,8 @@ impl Engine {
         if !self.awaits_quorum() || lost_for_ms < UNKNOWN_AFTER_MS {
             return;
         }
-        // The writes that are still queued were in a proposal before.
+        // The unsent writes were refused above, after a shorter time. Those still queued have come back from a refused
+        // proposal. An earlier leader may have got that too and still commit it, so `NoQuorum` could be false.
         for write in self.outbound.api_writes.take_all() {
             self.end_write(write, Answer::Unknown);
         }

@@ -46,7 +46,8 @@ impl Engine {
         #[cfg(test)]
         let rows_max = self.cluster.retention.told_rows_max.unwrap_or(rows_max);
         // Scheduled snapshots, and the record of changes that makes up the exact past, are the leader's upkeep too.
-        // Without a trusted clock, the time 0 leaves only their limit of rows.
+        // Without a trusted clock, the time 0 leaves only their limit of rows. `prune_changes` is true if it proposed a
+        // removal; more may be left, so the next check comes soon.
         self.take_due_snapshots(wall_ms);
         if self.prune_changes(if is_trusted { old } else { 0 }, rows_max)? {
             self.cluster.retention.next_ms = self.clock.now_ms + PRUNE_MORE_MS;
@@ -72,6 +73,7 @@ impl Engine {
         {
             self.cluster.retention.next_ms = self.clock.now_ms + PRUNE_MORE_MS;
         }
+        // The next proposal of the outbox takes this along.
         self.cluster.retention.before_ms = before_ms;
         Ok(())
     }
@@ -88,8 +90,10 @@ impl Engine {
             thinning.read(
                 &page,
                 rows_max,
-                // After an error the path counts as existing.
+                // Directories share the room in the list, and the deleted ones below a directory have only one share
+                // together. After an error a directory counts as existing, and so keeps a share of its own.
                 |path| !matches!(self.index.resolve(path), Ok(None)),
+                // These rows are spared: a kept cut of a service cannot be restored if one of its versions is missing.
                 |row| row.is_in_cut(self.index.snapshots().cuts(), self.index.services()),
             );
         } else {
@@ -110,7 +114,8 @@ impl Engine {
         })
     }
 
-    /// The other members have reported their clocks.
+    /// The other members have reported their clocks. This node's clock is trusted if more than half of all members,
+    /// itself included, have about its time.
     pub(in crate::engine) fn clocks_received(&mut self, others: &[PeerReport]) {
         if self.is_clock_trusted(others) {
             self.cluster.retention.trusted_until = self.clock.now_ms + TRUST_MS;

@@ -19,9 +19,11 @@ pub(in crate::engine) struct RetentionSchedule {
     pub(in crate::engine) next_ms: u64,
     /// The next proposal removes the versions that were displaced before this time.
     pub(in crate::engine) before_ms: Option<u64>,
-    /// Until this time the clock of this node may decide what is old, because a majority has confirmed it. A clock that
-    /// is far ahead would remove all versions.
+    /// Until this time of the engine's own clock, the wall clock of this node may decide what is old: a majority has
+    /// reported about the same time of day. A clock that is far ahead would remove all versions.
     pub(super) trusted_until: u64,
+    /// The choice of single rows to remove when the list is too long, whatever their age. It takes most from the
+    /// busiest files and directories.
     pub(super) thinning: RowThinning,
     /// The limit that a test sets.
     #[cfg(test)]

@@ -24,7 +24,9 @@ pub(in crate::engine) struct RowThinning {
     versions: Vec<OldVersion>,
     /// The directories above those rows, among which the room is shared.
     directories: Directories,
-    /// The time of the newest of those rows. A version counts as young by this time, and not by this node's clock.
+    /// The time of the newest of those rows. A version counts as young by this time, so thinning does not depend on
+    /// this node's clock, which may be wrong. The young versions of a mass deletion or overwrite are kept before
+    /// others.
     newest_ms: Option<u64>,
     /// The rows that are still to be removed, the first at the end.
     chosen: Vec<HistoryKey>,
@@ -38,7 +40,8 @@ impl RowThinning {
 
     /// Takes in the next page, newest row first. After the last one, chooses rows so that at most `rows_max` are left.
     /// Up to half of them are those of the newest kept cuts; with more, a busy service would leave no room for other
-    /// files.
+    /// files. `exists` says whether the agreed tree has a directory: the deleted ones below a directory have only one
+    /// share of the room together.
     pub(super) fn read(
         &mut self,
         page: &[HistoryRow],
@@ -46,6 +49,8 @@ impl RowThinning {
         exists: impl Fn(&RelPath) -> bool,
         is_in_cut: impl Fn(&HistoryRow) -> bool,
     ) {
+        // `is_busy` only changes which size counts as bulky, so it has no effect without bytes. A busy file shows by
+        // the number of its rows.
         let mut version = |row: &HistoryRow| OldVersion {
             lineage: Lineage::of(row, self.directories.above(&row.path, &exists)),
             // Only the number of rows is limited here. Each node limits the bytes itself.

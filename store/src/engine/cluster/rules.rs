@@ -30,15 +30,17 @@ impl Engine {
             // The entry would stop every member that runs a former version.
             return Ok(Some(RuleRefusal::NeedsUpgrade));
         }
-        // A claim makes a host the writer of a directory. If this host ignores it or has a mount there, the others
-        // would get nothing to take over with.
+        // A claim makes this very host the writer of a directory. If it ignores the directory or has a mount there, the
+        // others would get nothing to take over with. Other changes may name any host, whose disk this node cannot
+        // check.
         let RuleChange::Claim(pattern, _) = change else { return Ok(None) };
+        // A pattern with wildcards names no single directory to check.
         let Some(directory) = pattern.path() else { return Ok(None) };
         Ok(self.why_unreplicated(&directory)?.map(RuleRefusal::Unreplicated))
     }
 
-    /// Sends the rules to the watcher, which needs the keys `open` and `writer`. Below [`Level::RULES`] there are no
-    /// rules.
+    /// Sends the rules to the watcher, which needs the keys `open` and `writer`. The first says when a file that is
+    /// open for writing is reported. Below [`Level::RULES`] there are no rules, so the test only saves a message.
     pub(in crate::engine) fn tell_watcher_rules(&mut self) {
         if self.index.level() >= Level::RULES {
             self.out.push_back(Outgoing::Watch(WatchRequest::Rules(self.index.rules().clone())));
@@ -50,13 +52,16 @@ impl Engine {
     pub(in crate::engine) fn rules_changed(&mut self) -> Result<(), Fatal> {
         log::debug!("event=rules_in_force count={}", self.index.rules().all().len());
         self.tell_watcher_rules();
+        // If a directory has got another writer, this host's unsent and held changes in it are taken back, since the
+        // log would refuse them.
         self.writers_changed()?;
         // Changes that await approval go on if `hold=never` covers them now.
         self.release_exempt()?;
         // Files that stayed on this host after their ignore rule was removed are sent if `unignore=always` covers them
         // now.
         self.release_pins_by_rule()?;
-        // Deleted directories that stayed only for the ignored files in them may be removable now.
+        // Deleted directories that stayed only for the ignored files in them can go if `ignored=disposable` covers
+        // those files now.
         self.try_all_kept()
     }
 }

@@ -37,6 +37,7 @@ impl Engine {
             let late = OverdueWork { for_ms: now_ms, what: WorkKind::Scanning, detail: None };
             return Ok((now_ms >= LATE_MS).then_some(late));
         }
+        // Held rows are never `Prompt`, but a large hold would use up `CHECKED_MAX` and hide the rows that are late.
         for id in self.pending.ids_outside_holds().take(CHECKED_MAX) {
             let for_ms = now_ms.saturating_sub(self.pending.since_ms(id).unwrap_or(now_ms));
             if for_ms >= LATE_MS
@@ -51,6 +52,7 @@ impl Engine {
         let Some((index, for_ms)) = behind.filter(|(_, for_ms)| *for_ms >= LATE_MS) else {
             return Ok(None);
         };
+        // The files of entries up to the sampled one that are not placed yet.
         let mut files = self.pending_files(index).take(CHECKED_MAX);
         let Some((id, why)) = files.find(|(_, why)| why.health == HealthRule::Prompt) else {
             return Ok(None);

@@ -15,6 +15,8 @@ impl Engine {
         self.compare_tick()?;
         self.retention_tick(self.wall_now_ms())?;
         self.stalls_tick();
+        // Gives up timing an edit that takes too long. This has no deadline: it only affects a statistic, and can wait
+        // for the next tick.
         self.metrics.latency.end_late(self.clock.now_ms);
         Ok(())
     }
@@ -30,10 +32,11 @@ impl Engine {
             || upgrade.waits_for_time()
             || pause.waits_for_time()
             || peer_statuses.len() > 0;
-        // Only the leader removes old versions. Its time may be in the past while it is starting, which must not make
-        // the loop spin.
+        // Only the leader removes old versions. While it replays its log, `retention_tick` does not advance `next_ms`,
+        // and a time in the past would make the loop spin.
         let prune = quorum.leads.then(|| retention.next_ms.max(now_ms + TICK_MS));
-        // Placing that is stuck raises no event.
+        // Placing that is stuck raises no event. Without a sample, the status could not tell for how long it has been
+        // stuck.
         let sample = self.is_behind_log().then_some(now_ms + SAMPLE_MS);
         [self.next_tick(waits), prune, sample].into_iter().flatten().min()
     }

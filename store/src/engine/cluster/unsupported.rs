@@ -20,6 +20,8 @@ impl Engine {
         // Only changes of the folder have a format that depends on the version.
         let Content::Proposal(proposal) = &entry.content else { return false };
         let Payload::Data(bytes) = &proposal.payload else { return false };
+        // `needed` reads only the format and the version at the start of the bytes. Whether the rest can be decoded is
+        // not decided here.
         let Some(needed) = payload::needed(bytes, self.cluster.upgrade.newest) else {
             return false;
         };

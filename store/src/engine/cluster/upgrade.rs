@@ -45,8 +45,9 @@ impl Engine {
             return Ok(());
         }
         let Rules { level, newest } = self.rules();
-        // The level is reached, or the cluster is no longer new and an admin has to decide, or it is not this node's
-        // job.
+        // The level is reached, or the cluster is no longer new and an admin has to decide, or this node is not the
+        // founder. `is_founding` only says that the state directory has a mark, a file with `newest` in its name. That
+        // is removed, or the next start would try again.
         if newest <= level || self.clock.now_ms >= FOUNDING_MS || self.me != Members::FOUNDER {
             self.cluster.upgrade.is_founding = false;
             return Ok(founding_mark::remove(&self.disk.state, newest)?);
@@ -96,6 +97,7 @@ impl Engine {
     /// it refuses, and does not continue an older one by the old rules.
     pub(in crate::engine) fn level_raised(&mut self) {
         log::info!("event=level_raised level={}", self.index.level());
+        // Pretending that so much of the log was applied makes the checkpoint due.
         self.lifecycle.bytes_since_checkpoint += CHECKPOINT_LOG_BYTES;
         self.require_current_protocol();
         // The new level may be the one from which on ignored files leave the cluster's tree.
@@ -123,11 +125,13 @@ impl Engine {
         let mut versions = vec![(self.me, VERSION.to_owned())];
         for other in others {
             let vitals = told(other);
+            // `known` gives the first level for a release that reports none.
             members.push((other.id, vitals.as_ref().map(|vitals| vitals.rules.known().newest)));
             let version = vitals.map_or_else(|| "no answer".to_owned(), |vitals| vitals.version);
             versions.push((other.id, version));
         }
         match upgrade_step(self.index.level(), &members) {
+            // All members have answered, and none knows a higher level.
             UpgradeStep::Settled => {
                 (request.reply)(Answer::Committed(self.index.raised().unwrap_or_default()));
             }

@@ -80,6 +80,8 @@ impl Engine {
     ) -> Result<Option<Sighting>, Fatal> {
         match sighting {
             Sighting::Saw(look) if self.is_look_diverted(&look)? => {
+                // `Written` makes the cut read the file, since a write can leave size and times as they were. With
+                // `Unknown` it trusts them.
                 let suspicion = if look.hint.has(Hint::WROTE) {
                     Suspicion::Written
                 } else {
@@ -91,7 +93,7 @@ impl Engine {
                 self.divert_walk(&dir, looks)?;
             }
             // A known name that the listing lacks may be deleted. That includes those which only the next cut's draft
-            // has.
+            // has. `TREE` makes the cut look at all below the name too.
             Sighting::Listed { dir, names, .. } if self.cuts.covers(&dir) => {
                 let mut missing = known_names_in(self, &dir)?;
                 missing.extend(self.cuts.drafted_names_in(&dir));
@@ -139,12 +141,15 @@ impl Engine {
     /// Marks the entries that a walk has found, except those that are surely as in the last cut.
     fn divert_walk(&mut self, directory: &RelPath, looks: Vec<(Name, Stat)>) -> Result<(), Fatal> {
         let parent = self.resolve_local(directory)?;
+        // `racy.since` is about when the former run last wrote its journal of rows, so it stands for the time of the
+        // outage.
         let outage = self.lifecycle.outage.as_ref().and(self.lifecycle.racy.since);
         let was_busy = |seen: &Seen| {
             outage
                 .is_some_and(|outage| outage.secs.saturating_sub(seen.stat.mtime.secs) < BUSY_SECS)
         };
-        // Only the former run knew which files had queued writes, and those land under unchanged times. So the first
+        // A *queued* write is one with direct or asynchronous I/O. It sets the file's times when it is submitted, and
+        // its bytes land later without an event. Only the former run knew which files had such writes. So the first
         // scan has the files reread that were written shortly before the last cut, or after it.
         let last_cut_ms = if self.has_scanned() {
             None
@@ -234,6 +239,8 @@ impl Engine {
             logged.into_iter().chain([path]).for_each(|path| self.mark_uneven(path));
         }
         if has_path {
+            // An ACL that is too long for the log needs an alarm, and `forget_local` has just taken the row off that
+            // list.
             self.note_long_lists(id, row);
         } else {
             // A cut finds a deletion by comparing the disk with the log, so it needs no row for that.
@@ -249,7 +256,8 @@ impl Engine {
         else {
             return Ok(false);
         };
-        // A file whose content is not known may have a change of the service, which placing would displace.
+        // A file that is gone counts as `Known`. One whose content is not read yet may have a change of the service,
+        // which placing would displace.
         let Actual::Known(actual) = self.actual(row)? else { return Ok(false) };
         // These three decisions mean that the disk has a change to send: the service has made, changed or deleted the
         // file.
@@ -269,7 +277,8 @@ impl Engine {
         }
         let row = self.row_of(file)?;
         let paths = [self.index.path_of(file)?, row.map_or(Ok(None), |id| self.path_of_row(id))?];
-        // The path in the log decides, or that of the row if the log has deleted the file.
+        // The path in the log decides, since cuts compare the disk with what the log has in the service. The path of
+        // the row counts only if the log has deleted the file.
         if !paths.iter().flatten().next().is_some_and(|path| self.cuts.covers(path)) {
             return Ok(false);
         }

@@ -38,7 +38,9 @@ impl Engine {
             }
             // Removing large copies would hold up the engine, which has to renew locks.
             CutEffect::Discard(litter) => drop(self.in_background(|| drop(litter))),
+            // Old versions give way, or the copies of the next attempt would not fit on the disk either.
             CutEffect::MakeRoom(bytes) => self.disk.history.make_room(bytes),
+            // The peers' room for old versions decides whether a later cut counts as a mass overwrite.
             CutEffect::AskForRoom => self.ask_for_room_ahead()?,
             CutEffect::LogFailure(directory, why) => {
                 // Attempts can fail many times a second.
@@ -46,10 +48,12 @@ impl Engine {
                     log::info!("event=cut_failed directory=\"{directory}\" reason={why}");
                 }
             }
+            // The note proves that this disk had all files. Without it, a restart could not go on with the cuts.
             CutEffect::NoteTurn(token) => noted_turns::add(&self.index, token)?,
             CutEffect::Checkpoint => self.checkpoint_within(0),
             CutEffect::Began(directory) => self.hand_over_to_cuts(&directory)?,
             CutEffect::Ended { directory, uneven } => self.take_back(&directory, uneven)?,
+            // The file is read again. A write may have landed under unchanged times, and would never be sent.
             CutEffect::TakeAsEdit(id) => self.take_as_edit(id)?,
             CutEffect::Surveyed(path) => {
                 // The survey finds out anew whether the path can be replicated, and a cut takes open files too.
@@ -59,14 +63,18 @@ impl Engine {
             CutEffect::LeaveOut(path, why) => _ = self.sightings.left_out.insert(path, why),
             CutEffect::Send(cut) => self.offer_cut(cut),
             CutEffect::EndOffer(ticket) => self.end_ticket(ticket),
+            // The cut is given up here, but the log may still commit it, and the peers must then have its files.
             CutEffect::KeepOffers(tickets) => self.contents.undecided_offers.extend(tickets),
             CutEffect::Committed { directory, since_ms } => {
                 self.lags.cut_is_committed(&directory, since_ms, self.lag_moment());
             }
+            // The committed cut has deleted these files, so their rows stand for nothing any more.
             CutEffect::DropRows(id) => self.drop_rows_from(id)?,
+            // The deletion came from this disk. Placing it could remove what the service has made there since.
             CutEffect::CancelPlacing(file) => self.inbound.unplaced.remove(file),
             CutEffect::WriteRow(path, seen) => {
-                // A row needs the row of its directory. Without that, the next cut looks at the path again.
+                // A row needs the row of its directory. Without that, the next cut looks again at the path and at all
+                // below it (`TREE`).
                 if !self.base_row_on_log(&path, Some(*seen))? {
                     self.mark_for_cut(path, CutMark::TREE);
                 }
@@ -99,14 +107,18 @@ impl Engine {
     /// Makes marks of all work that is pending in a directory whose cuts have begun. Its events have come already, so
     /// the first cut would otherwise miss those changes.
     fn hand_over_to_cuts(&mut self, directory: &RelPath) -> Result<(), Fatal> {
+        // From now on the watcher only marks paths here, instead of reading files whose bytes no cut would use.
         self.tell_watcher_services();
         // A flush that waits for single files has to wait for a cut now.
         self.clients.barriers.flushes.begin_again_at(directory);
         for id in self.unsent_rows() {
             if let Some((row, path)) = self.row(id)?.zip(self.path_of_row(id)?)
+                // This is true only in a directory with cuts. It ends the row's own work, so that the file is not sent
+                // singly.
                 && self.divert_row(id, &row)?
             {
-                // The row may have the file's present times, although the log lacks its bytes.
+                // The row may have the file's present times, although the log lacks its bytes. `Written` makes the cut
+                // read the file whatever its times are.
                 self.mark_for_cut(path, Suspicion::Written);
             }
         }
@@ -121,10 +133,13 @@ impl Engine {
     /// Replicates a directory file by file again. A walk finds what has changed since the last cut.
     ///
     /// The walk compares the disk with the rows. At the `uneven` paths the rows differ from the log, which it would not
-    /// notice.
+    /// notice. That is so where a change was still unsent when cuts began, or where the log may have a cut whose rows
+    /// were never written.
     fn take_back(&mut self, directory: &RelPath, uneven: BTreeSet<RelPath>) -> Result<(), Fatal> {
+        // This comes before the walk, so that the watcher reads files here again instead of only marking paths.
         self.tell_watcher_services();
         self.ask_watch(WatchRequest::Rescan(directory.clone()));
+        // A flush that waited for a cut has to wait for the single files now, or it would succeed without them.
         self.clients.barriers.flushes.begin_again_at(directory);
         // Only while this host is the writer is its disk newer than the log. Otherwise the log may have the versions of
         // the next writer, and this disk's files are no edits of those. The usual comparison then decides.
@@ -137,6 +152,8 @@ impl Engine {
             let rows =
                 [self.resolve_local(&path)?, file.map_or(Ok(None), |file| self.row_of(file))?];
             rows.into_iter().flatten().try_for_each(|id| self.settle(id))?;
+            // Nothing was placed while cuts were on, and no entry will ask for that again. This only queues the file:
+            // placing compares it first, and waits for a local change.
             if let Some(file) = file {
                 self.inbound.unplaced.insert(file);
             }
@@ -161,6 +178,7 @@ impl Engine {
         if let Some(seen) = &mut seen {
             seen.body = None;
         }
+        // If its directory has no row, nothing is written, and the file is left to the walk.
         self.base_row_on_log(path, seen).map(drop)
     }
 
@@ -185,11 +203,14 @@ impl Engine {
             self.lifecycle.suspects.remove(&file);
             base = Some(Base { id: file, view: agreed.view, version: agreed.version });
         }
-        // Pending work was about the row's former state.
+        // Pending work was about the row's former state. So was the timer of a *missing* file, one that may still turn
+        // up under another name. `forget_local` leaves that timer running.
         self.forget_local(id);
         self.pending.end_missing(id);
         let row = Placed { parent, name, seen, base, hold: None };
+        // If this is a directory with ignore files in or below it, their rules have to apply at its new path.
         self.rules_moved(&row);
+        // An ACL that is too long for the log would otherwise raise no alarm.
         self.note_long_lists(id, &row);
         // If neither the disk nor the log has the path, the row goes.
         self.set_row(id, (row.seen.is_some() || row.base.is_some()).then_some(&row))?;

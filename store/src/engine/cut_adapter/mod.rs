@@ -45,7 +45,9 @@ impl Engine {
 
     /// Takes the next steps for all services.
     pub(super) fn cuts_pass(&mut self) -> Result<(), Fatal> {
-        // No attempt begins while files wait to be placed in a directory with cuts.
+        // A client's write or a scrub's repair may wait to be placed in a directory with cuts. No attempt begins
+        // meanwhile, since its cut would undo that. This ends the wait for the files that are placed by now, or are
+        // stuck.
         self.end_placing_among_cuts();
         self.step_cuts(CutEvent::Pass)
     }
@@ -115,6 +117,8 @@ impl Engine {
             paths.any(|path| path.is_within(directory) && is_skipped(&path))
         };
         let directory = self.cuts.directories().find(is_overridden)?;
+        // The advice needs a pattern. There is none for the top of the folder or for a name that no pattern can have,
+        // and no alarm is raised then.
         let text = format!(
             "the rule open=skip does not hold in {directory}, because the cuts of its service include open files. If \
              other hosts must not show unfinished files, write those elsewhere and rename them, or pass --no-cuts to \

@@ -58,8 +58,9 @@ impl CutView for Engine {
             Condition::Proposing => self.outbound.in_flight.is_some(),
             Condition::Writes(directory) => self.writers.is_own(directory),
             Condition::HasAllOf(directory) => {
-                // A cut makes the log equal to the disk. So no file may be missing, or be suspected of damage by a power
-                // outage: the first cut would spread that to all hosts.
+                // A cut makes the log equal to the disk. So no file may be missing, or be suspected of damage by a
+                // power outage: the first cut would spread that to all hosts. Before the first scan has ended, neither
+                // is known.
                 self.has_scanned()
                     && self.lifecycle.suspects.is_empty()
                     && self.lags.has_all_files_of(directory)
@@ -91,7 +92,8 @@ impl CutView for Engine {
 
     fn unsent_rows(&self) -> Vec<LocalId> {
         // A row whose snapshot (a copy of a busy file) is no longer on offer may have no pending work, and yet be
-        // unsent.
+        // unsent. Without it, the first cut could miss that change, and a fallback to single files could overlook an
+        // overwrite.
         self.pending.ids().chain(self.contents.snapshots.ended()).collect()
     }
 
@@ -138,7 +140,7 @@ impl CutView for Engine {
         };
         let mut seen = self.seen(*stat, body, known).with(Some(read.attached));
         // Where this host lacks an account, a number stands in for its name. A new entry takes that meaning over from
-        // its directory.
+        // its directory. Otherwise it would be sent with the bare number, and not as a file of that account.
         if known.is_none() {
             self.inherit_at(dir.path(), &mut seen)?;
         }
@@ -153,10 +155,13 @@ impl CutView for Engine {
     }
 
     fn rules_to_come(&self) -> Result<Ignored, Fatal> {
+        // These are the ignore rules that were edited here and are not in the log yet. A cut obeys them already, or it
+        // would publish what a user has just excluded.
         Self::rules_to_come(self)
     }
 
     fn has_undecodable_rules(&mut self, path: &RelPath, further: &Ignored) -> Result<bool, Fatal> {
+        // `further` has the rules of the cut's new directories, which are not in force yet.
         Self::has_undecodable_rules(self, path, further)
     }
 }

@@ -4,6 +4,9 @@
 //! differences from the log, and *secures* (copies) the changed bytes. It does so while the service runs, to keep the
 //! pause short, and again for the rest while the supervisor keeps the service paused. Then the draft is sent as a cut.
 //!
+//! Attempts and flushes get their numbers from one counter, `cuts.count`. An attempt satisfies the flushes up to its
+//! `covers`. `may_cover` is the last number before it asked for the pause.
+//!
 //! After its turn has ended, a service is *at rest*: it has no processes to pause. The second survey then runs without a
 //! pause, and counts only if the watcher confirms that nothing has changed meanwhile.
 
@@ -68,8 +71,9 @@ impl Step<'_> {
             // The next five phases follow the pause. Their draft is a state that existed, so they ignore `is_outdated`.
             Phase::Sending => return self.follow_sending(service),
             Phase::Announcing(until_ms) => {
-                // No node renews locks while it applies a large cut. An old supervisor never lengthens its lock, so
-                // the wait has a limit.
+                // No node renews locks while it applies a large cut. So the lock of every running service has to last
+                // that long, or a healthy service would be stopped. A supervisor of an earlier release never lengthens
+                // its lock, so the wait has a limit.
                 if self.now_ms >= *until_ms || self.do_locks_outlast(service) {
                     service.enter(Phase::Sealing(Sealing::default()));
                 }
@@ -82,6 +86,8 @@ impl Step<'_> {
                     self.announce_cut(service);
                 }
             }
+            // This includes `Resuming`: until the supervisor has said that the pause was whole, the draft proves
+            // nothing.
             _ if is_outdated => return Err(Interruption::Circumstances),
             // The watcher's answer moves these on, in `take_marks`.
             Phase::Marking(_) | Phase::Confirming(_) => {}
@@ -91,7 +97,8 @@ impl Step<'_> {
                     let was_long = result.was_long;
                     attempt.prepared_ms = self.now_ms;
                     take_job(service, result)?;
-                    // Much may have changed during a long job. A further round keeps that work out of the pause.
+                    // Much may have changed during a long job. A further round keeps that work out of the pause. The
+                    // last round that is allowed never reports `was_long`, so the pause does come.
                     if was_long {
                         self.ask_for_marks(service, Phase::Marking);
                     } else {
@@ -136,20 +143,24 @@ impl Step<'_> {
 
     /// Whether the disk can be compared with the log, and the difference sent as a cut.
     fn may_cut(&self, service: &ServiceCuts) -> bool {
-        // A cut would undo a client's write or a scrub's repair that is not in the folder yet.
+        // A cut would undo a client's write or a scrub's repair that is not in the folder yet. The list does not say
+        // which service a file is in, so all wait. That is only caution, and a file that is stuck leaves the list after
+        // a few seconds.
         let awaits_placing = !self.cuts.to_place.is_empty();
         // Cuts are being turned on or off, and the log refuses a cut while they are off.
         let is_switching = service.switch.is_under_way();
         // `MaySend` is false in three cases. Before the first scan has ended, the changes from the time without a
-        // daemon have no marks, so the cut would lack them. While the text of an ignore file is missing, it could carry
-        // private files. And during a halt that stops flushes, such as a missing folder, it would be false or never
-        // land.
+        // daemon have no marks, so the cut would lack them. While the text of an ignore file is missing, the cut could
+        // carry private files. And during a halt that stops flushes, either the folder or the agreed tree is the wrong
+        // one, so that the cut could delete good files, or no entry is applied, so that it would never take effect.
         self.view.meets(Condition::MaySend) && !awaits_placing && !is_switching
     }
 
     /// Begins an attempt if cuts are on, and one is needed, due and possible.
     fn begin_attempt(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
-        // A late write raises no event, so only these marks bring an attempt for it.
+        // A file that was read while it was open for writing is *in doubt*: the bytes of a direct or asynchronous write
+        // can land after that reading, under the same times. That raises no event, so only these marks bring an attempt
+        // for it.
         self.mark_due_doubts(service)?;
         let Some(directory) = self.cuts.directories.get_mut(&service.directory) else {
             return Ok(());
@@ -176,6 +187,8 @@ impl Step<'_> {
         // The supervisor replies to this answer with a fresh list of the open files, for which `Phase::Asking` waits.
         service.supervisor.let_run();
         if is_at_rest {
+            // No supervisor will report that the files are closed. They would count as being written, and miss the look
+            // that follows a close.
             service.supervisor.set_open(OpenFiles::new());
             self.ask_for_marks(service, Phase::Marking);
         }
@@ -235,9 +248,11 @@ impl Step<'_> {
             .cuts
             .directory_of(&service.directory)
             .and_then(|directory| directory.hand_marks_to(&mut draft.unsurveyed));
+        // The oldest time stays, since the lag and the age of a stale cut count from it.
         draft.since_ms = draft.since_ms.or(marked_ms);
         if is_paused {
-            // The survey in the pause finds anew which files have changed since their early copy.
+            // The survey in the pause finds anew which files have changed since their early copy. Those are `restless`,
+            // and get no early copy in the next attempt.
             habits.restless.clear();
         }
         // An entry of an earlier survey can be outdated although it has no new mark.
@@ -246,7 +261,8 @@ impl Step<'_> {
             let ino = &entry.seen.stat.ino;
             // Its early copy is missing or cannot be trusted, and the pause is the last chance.
             let needs_copy_in_pause = is_paused && entry.is_in_doubt();
-            // It has to be reread, and a rename of its directory may have sent its mark to the wrong path.
+            // It is in doubt (`doubted`), and no job has reread it yet. A rename of its directory may have sent its
+            // mark to the wrong path.
             let is_unread = entry.secured().is_none() && draft.doubted.contains(ino);
             // An open file can change without an event.
             let is_open = supervisor.open.contains_key(ino);
@@ -273,6 +289,7 @@ impl Step<'_> {
             return Ok(());
         }
         if let Some(attempt) = &mut service.attempt {
+            // The databases are secured, so their locks would only hold up commits and checkpoints from now on.
             attempt.stillness.clear();
             // The cut bears the time of its pause, so that a restore to a time has no later writes.
             attempt.paused_wall_ms = Some(self.view.wall_ms());
@@ -319,7 +336,8 @@ impl Step<'_> {
             // reached it, so a waiting flush (`is_urgent`) needs a pause after all. Otherwise it would succeed although
             // the log lacks an earlier write.
             (false, true) if directory.is_urgent() => service.enter(Phase::Prepared),
-            // The log needs nothing, so only the rows are updated. New marks wait for the next attempt.
+            // The log needs nothing, so only the rows are updated. A change that the survey has missed has a new mark,
+            // which brings the next attempt, and no flush waits for this one.
             (false, _) => self.land_draft(service),
         }
         Ok(())
@@ -352,7 +370,8 @@ impl Step<'_> {
         self.finish_draft(service)
     }
 
-    /// Ends the attempt if its cut was given up. Otherwise it keeps the status right on whether the cut waits for room.
+    /// Ends the attempt if its cut was given up. Otherwise it keeps the status right on whether the cut waits for room,
+    /// on this host or on the peers that its majority needs.
     fn follow_sending(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
         match self
             .cuts
@@ -400,7 +419,8 @@ impl Step<'_> {
             Interruption::Fatal(error) => return Err(error),
             Interruption::Circumstances => return Ok(()),
             Interruption::File(path, Obstacle::NoRoom(bytes)) => {
-                // This does not count towards failing cuts, because a full disk would hinder single files too.
+                // This does not count towards failing cuts, because a full disk would hinder single files too. Staging
+                // has to leave `LEFT_BYTES` free, so room for the copy alone would not do.
                 self.effect(CutEffect::MakeRoom(bytes.saturating_add(LEFT_BYTES)));
                 // With all files copied early, the next attempt runs out of room before it has paused the service.
                 service.habits.restless.clear();
@@ -426,7 +446,8 @@ impl Step<'_> {
             Interruption::TooSlow => (CutTrouble::TooSlow, largest),
             Interruption::NoPause => (CutTrouble::NoPause, largest),
             Interruption::Log => {
-                // It is unknown where the log differs from what the draft assumed, so everything is compared again.
+                // It is unknown where the log differs from what the draft assumed, so everything is compared again. No
+                // kind of trouble stands for the log, so it is reported as `Unreadable` without a file.
                 self.mark(service.directory.clone(), CutMark::TREE);
                 (CutTrouble::Unreadable, Vec::new())
             }
@@ -434,6 +455,8 @@ impl Step<'_> {
         service.pace.failed(now_ms);
         // A few failures are only retried. Giving up at once would fail flushes, or end cuts, for a passing cause.
         if service.pace.keeps_failing() {
+            // A service that overwrites only one SQLite database goes on with single files. Any other stays at its last
+            // cut, and the flushes up to `covers` may fail.
             self.fall_back_or_stall(service, Trouble { kind, files }, covers)?;
         }
         Ok(())

@@ -20,7 +20,9 @@ pub(super) struct CutDirectory {
     marks: CutMarks,
     /// The time of the oldest mark.
     pub(super) marked_ms: Option<u64>,
-    /// The paths at which the rows do not match the log. They are compared as usual when cuts end.
+    /// The paths at which the rows do not match the log, such as those of changes that were unsent when cuts began.
+    /// They are compared when cuts end. The walk that follows then compares only the disk with the rows, so such a
+    /// change would never be sent.
     pub(super) uneven: BTreeSet<RelPath>,
     /// The number of the last flush.
     pub(super) demanded: u64,

@@ -77,10 +77,12 @@ impl Step<'_> {
     /// cost as much as the whole database, so the occasion decides.
     pub(super) fn mark_doubts(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
         let Some(attempt) = &service.attempt else { return Ok(()) };
+        // A directory is urgent exactly while a flush waits for its cut.
         let is_flush =
             self.cuts.directories.get(&service.directory).is_some_and(CutDirectory::is_urgent);
         let occasion = match (attempt.is_paused, attempt.rounds) {
-            // The files with recent direct writes: a cut must not have a checkpoint without the pages that it covers.
+            // The files with recent direct writes. A database may have recorded a checkpoint of its own that relies on
+            // those pages, and a cut with that record but without the pages would be corrupt.
             (true, _) => Occasion::Pause,
             // All files in doubt, so that a move to another host is exact.
             (false, 0) if service.has_ended() => Occasion::End,
@@ -97,9 +99,9 @@ impl Step<'_> {
         for ino in service.doubts.wanted(occasion).collect::<Vec<_>>() {
             // A file counts as asynchronous if its process uses such I/O for anything. But SQLite writes synchronously,
             // so a flush need not read a whole database for that. `stamps` has the databases with a write-ahead log in
-            // their last cut. The exemption is only for a flush, which can come often; the end of a service must be
-            // exact. And it is not for `IoMode::Direct`, which is known of the file itself, so that its writes can
-            // really be queued.
+            // their last cut; any other is simply read. The exemption is only for a flush, which can come often; the
+            // end of a service must be exact. And it is not for `IoMode::Direct`, which is known of the file itself, so
+            // that its writes can really be queued.
             let is_database = |(_, path): &(_, RelPath)| service.habits.stamps.contains_key(path);
             let is_exempt = occasion == Occasion::Flush
                 && service.doubts.mode_of(ino) == Some(IoMode::Asynchronous)
@@ -132,8 +134,8 @@ impl Step<'_> {
 
     /// Tells the doubts what the reading of a file has found, which ends its doubt or schedules the next reading.
     ///
-    /// `logged` is the content that the log has for it now. Its row still has the reading before, so the two can be
-    /// compared.
+    /// This runs when the log has the cut, so `logged`, the log's content for the file, is what this reading has found.
+    /// Its row still has the reading before, so the two can be compared.
     pub(super) fn review_doubt(
         &self,
         service: &mut ServiceCuts,

@@ -48,9 +48,12 @@ pub(super) struct DraftEntry {
 /// Whether metadata and events exclude that a file was written since it had the `stat` `then`.
 pub(super) fn is_unwritten(then: &Stat, now: &Stat, suspicion: Suspicion) -> bool {
     match suspicion {
-        // Only events about attributes came, and they explain a new change time.
+        // Only events about attributes came, and they explain a new change time. So inode, size and modification time
+        // decide.
         Suspicion::Attributes => then.same_content_hint(now),
-        // The change time also shows a write after which the modification time was set back.
+        // No write was reported: the file was only found by a look (`Unknown`), or closed by a writer (`Closed`). So
+        // its times decide, including the change time, which also shows a write after which the modification time was
+        // set back. Where a close can hide a write, the survey has made it `Written` before.
         Suspicion::Unknown | Suspicion::Closed => then.same_to_ctime(now),
         // A write can leave all times as they were: within one tick of the clock, or when it was queued.
         Suspicion::Written => false,
@@ -61,7 +64,8 @@ impl DraftBytes {
     /// What is still known of the bytes after their file was marked again.
     ///
     /// A copy stays good only if the file was synced before it was read. Without that, a write through a mapping need
-    /// not change the times, so equal times prove nothing.
+    /// not change the times, so equal times prove nothing. An `Unsynced` copy is therefore kept only while nothing
+    /// suggests a change, and a mark does.
     pub(super) fn after_mark(self, now: &Stat, suspicion: Suspicion) -> Self {
         match self {
             Self::Secured(secured)
@@ -83,7 +87,7 @@ impl DraftEntry {
         if let DraftBytes::Secured(secured) = &self.bytes { Some(secured) } else { None }
     }
 
-    /// Whether it may have bytes that the log lacks.
+    /// Whether it may have bytes that the log lacks. `Expected` means that a job has found the content of its origin.
     pub(super) fn has_new_bytes(&self) -> bool {
         !matches!(
             self.bytes,
@@ -98,6 +102,7 @@ impl DraftEntry {
             DraftBytes::Known => false,
             DraftBytes::Wanted(_) => true,
             DraftBytes::Secured(secured) => {
+                // Not even its times would show a write, as when it was written within the clock tick of the copy.
                 let may_hide_write = secured.trust == Trust::Nothing;
                 // An SQLite database is complete only with the journal or write-ahead log that it has in the pause.
                 let needs_side_file = secured.database.is_some();
@@ -124,9 +129,10 @@ pub(super) struct CutDraft {
     pub(super) since_ms: Option<u64>,
     /// The rules of the ignore files in its new directories. They are not in force yet, but apply to this cut.
     pub(super) rules: Ignored,
-    /// The former paths of its renamed directories. What was ignored there stays on this host.
+    /// For the new path of each renamed directory, its former path. What was ignored there stays on this host.
     pub(super) renamed: BTreeMap<RelPath, RelPath>,
-    /// The files that have to be sent although the log has their content elsewhere, because no rename can bring it here.
+    /// The files that have to be sent although the log has their content elsewhere, because no rename can bring it
+    /// here: the source stays, another file takes it, or the log has changed there.
     pub(super) unmovable: BTreeSet<RelPath>,
     /// Whether a path changed too quickly for a survey before the pause. Then even an empty draft needs a pause.
     pub(super) has_gaps: bool,

@@ -44,8 +44,8 @@ impl Step<'_> {
             }
             // A flush fails with the cause instead of waiting, unless the next attempt has good prospects.
             let is_waiting_in_vain = match kind {
-                // A file stays unreadable. But if none is named, it was the log that refused the cut, and the next
-                // attempt compares everything again.
+                // A file stays unreadable. But a refusal by the log has no kind of its own, and comes as this one
+                // without a file. After that, the next attempt compares everything again.
                 CutTrouble::Unreadable => !trouble.files.is_empty(),
                 // The other causes come from a running service. One that has ended can be read for as long as it takes,
                 // so the last flush of a move keeps waiting.
@@ -56,12 +56,15 @@ impl Step<'_> {
             }
         }
         service.trouble = Some(trouble);
+        // Until an attempt succeeds again, `report_stale_cut` must not tell the log that the last cut is recent.
         service.is_current = false;
         Ok(())
     }
 
     /// The SQLite database of a service that may fall back: the draft of the failed cut changes that database, and
-    /// otherwise only adds new files. `None` if single files could give a state that never existed.
+    /// otherwise only adds new files. `None` if single files could give a state that never existed. Deletions need no
+    /// check: among single files, they wait for the database (`writers/commit_order.rs`). Its journal and write-ahead
+    /// log do not count, since they are never replicated.
     fn sole_database(&self, service: &ServiceCuts) -> Result<Option<RelPath>, Fatal> {
         let changed =
             service.draft.present().filter(|(_, entry)| entry.seen.stat.kind == Kind::File);
@@ -171,6 +174,7 @@ impl Step<'_> {
     /// each proposal of single files, so that the overwrite which ends a fallback is itself withheld.
     pub(super) fn review_single_files(&mut self) -> Result<(), Fatal> {
         self.cuts.returning.clear();
+        // `services` has all turns of this host, and `directories` only those in which cuts are on now.
         let without = self
             .cuts
             .services
@@ -213,6 +217,8 @@ impl Step<'_> {
             _ => return,
         };
         service.report_ms = now_ms + REPORT_AGAIN_MS;
+        // `Stand` sets this host's trouble in the record of the service; `name: None` leaves the service's name alone.
+        // `LeftBehind` says that this host has changes which a takeover would leave behind.
         self.change_service(&service.directory, ServiceAction::Stand { name: None, trouble });
     }
 }

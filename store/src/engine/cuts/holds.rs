@@ -6,7 +6,8 @@
 //!
 //! This file lists what a cut deletes, overwrites and brings (*weighs* it), and [`CutGuard`] decides. New files can
 //! make up for deleted ones, since an update of a program is no loss. They may come a cut later, so a decision can be
-//! put off.
+//! put off. To *keep* a cut is less than to pin it: the history preserves that moment for a while, without an alarm, so
+//! that it can still be pinned if the losses go on.
 
 use std::collections::BTreeMap;
 
@@ -76,6 +77,8 @@ impl CutHolds {
             // The hashes of large files are known only now. A content that stays unknown makes up for no deletion.
             let content_at = |path: &RelPath| FileContent::of(&index.record_at(path).ok()??.body);
             guards.committed = guard;
+            // The guard has dated the losses by the last entry at the weighing. Other entries may have come since, so
+            // it corrects that date, by which it later chooses the moment to pin.
             guards.committed.committed(weighed, index.position().index, content_at);
         }
     }
@@ -85,6 +88,7 @@ impl CutHolds {
         let due = |guards: &ServiceGuards| {
             guards.late_pin.as_ref().map(|pin| pin.due_ms).or(guards.committed.review_ms())
         };
+        // A review stays overdue while it waits for a cut or an answer. Without the tick, the engine would spin.
         self.0.values().filter_map(due).min().map(|due_ms| due_ms.max(now_ms + TICK_MS))
     }
 }
@@ -117,9 +121,9 @@ impl StepOrigins {
 }
 
 impl Step<'_> {
-    /// Counts the losses of a cut, and adds the operation that keeps or pins an earlier cut if they are too many. It
-    /// travels in the cut's own entry, so the loss never takes effect without it. The index has the tree before the
-    /// cut.
+    /// Counts the losses of a cut, and adds an operation that pins an earlier cut if they are too many, or keeps the
+    /// last one if they only surge or may be an update. It travels in the cut's own entry, so the loss never takes
+    /// effect without it. The index has the tree before the cut.
     pub(super) fn weigh_cut(&mut self, cut: &mut SealedCut, draft: &CutDraft) -> Result<(), Fatal> {
         let terms = self.view.guard_terms();
         let changes = CutChanges {
@@ -128,9 +132,11 @@ impl Step<'_> {
             ..self.counted_losses(cut, terms)?
         };
         let all = &mut self.cuts.holds.0;
-        // The counts outlast a turn, and go only with the service.
+        // The counts outlast a turn, or a restart of the service would split a mass deletion into harmless parts. They
+        // go only with the service.
         all.retain(|directory, _| self.view.index().services().at(directory).is_some());
         let guards = all.entry(cut.directory.clone()).or_default();
+        // `terms.last` is the last entry that is applied.
         let (guard, _) = guards.sending.insert((guards.committed.clone(), terms.last));
         let change = guard.weigh(
             ServiceKey::of(&cut.directory),
@@ -163,6 +169,7 @@ impl Step<'_> {
                 && !awaits_cut
                 // A new pin would replace the one that the log does not have yet, and leave that loss unprotected.
                 && guards.late_pin.is_none()
+                // This is `None` if new files have made up for the loss, or may still do so.
                 && let Some(change) = guards.committed.review(
                     ServiceKey::of(directory),
                     self.view.guard_terms(),
@@ -180,6 +187,7 @@ impl Step<'_> {
     /// Asks the log for a pin, again and again until it has answered. Returns the pin while it is still open.
     fn request_pin(&mut self, pin: LatePin) -> Option<LatePin> {
         match pin.answer.as_ref().map(Receiver::try_recv) {
+            // The log has decided. Only a request that has not reached it is repeated.
             Some(Ok(Answer::File(_))) => None,
             Some(Err(TryRecvError::Empty)) => Some(pin),
             // The request has failed, for example for lack of a leader.
@@ -209,8 +217,9 @@ impl Step<'_> {
                     let moved = self.former_file(from.clone())?.zip(from);
                     moved.map(|((file, _), from)| (path, ArrivalSource::Moved { file, from }))
                 }
-                // A small file that is written again with the same bytes only gets a new time. If the path has an
-                // arrival already, that one stays: it says where the file came from.
+                // A small file that an update writes again with the same bytes only gets a new time. It counts as
+                // written, so that the deletion of its unpacked original is no loss. If the path has an arrival
+                // already, that one stays: it says where the file came from.
                 files::Step::Attributes(path, _) if !arrivals.contains_key(path) => self
                     .former_file(origins.of(path))?
                     .and_then(|(_, record)| FileContent::of(&record.body))
@@ -218,6 +227,8 @@ impl Step<'_> {
                 _ => None,
             };
             if let Some((path, source)) = arrived {
+                // A file that overwrites another is no new one, so it does not simply offset a deletion in its
+                // directory.
                 let overwrites = self.former_file(origins.of(path))?.is_some();
                 arrivals.insert(path, Arrival { path: path.clone(), source, overwrites });
             }
@@ -226,7 +237,9 @@ impl Step<'_> {
         Ok(arrivals.into_values().collect())
     }
 
-    /// The directories of the log that a draft lacks, or has as other inodes. An update replaces whole directories so.
+    /// The directories of the log that a draft lacks, or has as other inodes. An update replaces whole directories. So
+    /// the guard accepts a new file anywhere below one of these as the successor of a deleted one, and not only in the
+    /// same subdirectory.
     fn left_directories(&self, draft: &CutDraft) -> Result<Vec<RelPath>, Fatal> {
         let mut left = Vec::new();
         for (path, entry) in &draft.entries {
@@ -271,7 +284,7 @@ impl Step<'_> {
             let made = record.made();
             let is_exempt = match step {
                 // A pinned cut has this version already, so the rest of a mass change needs no second pin. And the rule
-                // `hold=never` says that the admin wants no protection here.
+                // `hold=never` says that the admin wants no protection here (`false`: the path is no directory).
                 _ if Some(made) <= pinned || is_never_held(self.view.index(), path, false) => true,
                 // The check is turned off, or `git gc` has deleted a file that is in a pack now.
                 files::Step::Remove(_) => {
@@ -285,11 +298,13 @@ impl Step<'_> {
             if is_exempt {
                 continue;
             }
+            // The limit for deletions is about the number of files that vanish, so each counts whatever its bytes are.
             if matches!(step, files::Step::Remove(_)) {
                 changes.deleted.push(GoneFile { file, path: path.clone(), made });
             }
-            // A version counts as overwritten only if something could be lost: it has bytes, no snapshot keeps it, and
-            // its file is not one that is rewritten all the time.
+            // The limit for overwrites is about the room in the histories, which the version of a deleted file takes
+            // too. A version counts only if something could be lost: it has bytes, no snapshot keeps it, and its file
+            // is not one that is rewritten all the time.
             if let Body::File { size: size @ 1.., .. } = record.body
                 && terms.overwrites != BrakeRule::Off
                 && !is_in_snapshot(self.view.index(), DisplacedVersion { made, size })

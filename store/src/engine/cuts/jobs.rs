@@ -65,7 +65,8 @@ impl Drop for Job {
     }
 }
 
-/// Why a file needs no whole copy before the pause, which is what any other file gets.
+/// Why a file needs no whole copy before the pause, which is what any other file gets. If a file that is sent from the
+/// folder changes after the pause, its offer finds other metadata, and the whole cut fails (is *spoiled*).
 #[derive(Clone, Copy, Debug)]
 enum Shortcut {
     /// The file is closed, and the disk has no room for a copy. It is sent from the folder.
@@ -159,7 +160,8 @@ impl Step<'_> {
         }
 
         // `restless` has the files whose early copy the last pause found outdated. In the first round, an outdated copy
-        // is from a failed attempt, and does not show that the file is busy.
+        // is from a failed attempt, and does not show that the file is busy. This only saves work, also for a patched
+        // or cloned file.
         let has_outdated_copy = matches!(entry.bytes, DraftBytes::Wanted(Some(_)));
         let is_later_round = service.attempt.as_ref().is_some_and(|attempt| attempt.rounds > 0);
         if habits.restless.contains(path) || (has_outdated_copy && is_later_round) {
@@ -170,8 +172,9 @@ impl Step<'_> {
 
     /// What the patch of a file begins from, or `None` if the file travels whole.
     ///
-    /// A patch has only the changed blocks, so it pays for a file that will change again. A finished upload travels
-    /// whole, so that it keeps its SHA-256 and its chunks, which are deduplicated.
+    /// A patch has only the changed blocks, so it pays for a file that will change again. An upload that is closed by
+    /// now travels whole, so that it has a SHA-256 and chunks, which are deduplicated. That holds even if earlier cuts
+    /// have carried its beginning as patches.
     fn patch_start(
         &self,
         service: &ServiceCuts,
@@ -183,9 +186,9 @@ impl Step<'_> {
         let store = self.view.patches();
         let least =
             if self.view.folder().is_simulated() { IN_PLACE_BYTES_MIN } else { PATCHED_BYTES_MIN };
-        // The level of the cluster has to allow patches, or older members could not read them, and so has the rule
-        // `defaults`. A single host has nobody to send them to. Patches are stored on the disk, so a full one cannot
-        // make any.
+        // The level of the cluster has to allow patches, or older members could not read them. The rule `defaults` can
+        // keep a service at the behaviour of a release without patches. A single host has nobody to send them to.
+        // Patches are stored on the disk, so a full one cannot make any.
         let has_patches = index.rules().has_patches(&service.directory, index.level())
             && self.view.meets(Condition::HasPeers)
             && !self.view.meets(Condition::ShortOfSpace);
@@ -209,6 +212,8 @@ impl Step<'_> {
             _ => None,
         };
         let imported = imported.map(|opened| opened.version);
+        // The first that the store has is used. The file's own last version is the closest. The one at its path serves
+        // a file that was replaced by a new inode. Both are in the log, so the peers can have them, unlike `imported`.
         let former = [own_version, version_at_path, imported]
             .into_iter()
             .flatten()
@@ -226,8 +231,8 @@ impl Step<'_> {
         Ok((is_patched && has_room).then(|| PatchStart { store: store.clone(), former }))
     }
 
-    /// The orders for the files that have yet to be secured, the largest first, and the [effort](Reading::effort) of
-    /// those that are not cloned.
+    /// The orders for the files that have yet to be secured, the largest first since the status names those, and the
+    /// [effort](Reading::effort) of those that are not cloned.
     fn file_orders(&self, service: &ServiceCuts) -> Result<(Vec<FileOrder>, u64), Fatal> {
         let mut wanted = Vec::new();
         for (path, entry) in service.draft.present() {
@@ -238,7 +243,8 @@ impl Step<'_> {
         wanted.sort_by_key(|(_, entry, _)| Reverse(entry.seen.stat.size));
         let patched = wanted.iter().filter(|(.., patch)| patch.is_some());
         let patched_bytes: u64 = patched.map(|(_, entry, _)| entry.seen.stat.size).sum();
-        // Clones fragment a file and slow down each later pause, so they are the last resort for patched files.
+        // Clones fragment a file and slow down each later pause, so they are the last resort for patched files. They
+        // are used if there is too much to compare, or if earlier pauses have run out (`call_for_clones`).
         let can_compare_in_time =
             patched_bytes <= COMPARED_BYTES_MAX && !service.habits.overruns.call_for_clones();
 
@@ -250,6 +256,7 @@ impl Step<'_> {
             let cloning = Cloning::choose(CloneFacts {
                 has_reflinks: self.view.meets(Condition::HasReflinks),
                 reading,
+                // Cloning this file has proved slower than reading it, so it is not cloned again.
                 is_fragmented: service.habits.fragmented.contains(stat.ino),
                 can_compare_in_time,
             });
@@ -265,6 +272,8 @@ impl Step<'_> {
                 method,
                 cloning,
                 open: service.supervisor.open.get(&stat.ino).copied(),
+                // The content of the log's file that this one may equal. If it does, the job makes no copy, and no
+                // bytes are sent.
                 expected: entry.origin.as_ref().map(|origin| origin.content),
                 patch,
                 earlier: None,
@@ -287,6 +296,7 @@ impl Step<'_> {
         if orders.is_empty() {
             return self.draft_is_secured(service);
         }
+        // This is only defensive: a survey runs only within an attempt.
         let Some(attempt) = &mut service.attempt else { return self.draft_is_secured(service) };
         attempt.rounds += 1;
         attempt.largest =
@@ -299,6 +309,7 @@ impl Step<'_> {
         let round = match attempt.rounds {
             _ if attempt.is_paused => Round::Pause,
             ..ROUNDS_MAX => Round::Early,
+            // This job asks for no further round, however long it takes.
             _ => Round::Last,
         };
         let in_memory = service.draft.size_of(|bytes| matches!(bytes, SecuredBytes::Memory(_)));
@@ -339,13 +350,15 @@ impl Step<'_> {
             }
             // A cut needs its open files, so it overrides the rule `open=skip`. The admin is told of that, since other
             // hosts may now show an unfinished file. The copy of a database has only whole commits, so it is none.
+            // `writer` is set if the file was open for writing when it was read.
             if secured.writer.is_some()
                 && secured.database.is_none()
                 && self.view.index().rules().policy(path.as_bytes(), false).open == OpenFiles::Skip
             {
                 service.unskipped = Some(path.clone());
             }
-            // When such a file is closed, it counts as a finished upload.
+            // The service only appends to it, with synchronous writes (which `into` implies). Once closed, such a file
+            // counts as a finished upload, and is sent from the folder without a copy.
             if service.supervisor.open.get(&secured.stat.ino) == Some(&WriteAccess::Appends.into())
             {
                 service.habits.growing.insert(path.clone());
@@ -397,6 +410,7 @@ pub(super) fn take_job(
         let seen = entry.seen.stat;
         let read = secured.stat;
         // The file has changed between the survey and the job, so the times in the draft do not vouch for these bytes.
+        // The pause then secures it again. If this was the pause's own job, the next cut reads it again.
         if !seen.same_to_ctime(&read) {
             secured.trust = Trust::Nothing;
         }
@@ -417,7 +431,9 @@ pub(super) fn take_job(
         return Err(Interruption::File(path, why));
     }
     if let Some(attempt) = &mut service.attempt {
+        // These locks keep SQLite from outdating the early copies of databases, so they have to outlast the job.
         attempt.stillness.append(&mut result.stillness);
+        // Commits have waited since the first of those locks, and all that time delays the next attempt.
         attempt.commits_wait_since = attempt.commits_wait_since.or(result.commits_wait_since);
         attempt.leftovers.push(result);
     }

@@ -24,8 +24,9 @@ use crate::securing::{COMPARED_PER_COPIED, SecuredBytes, Trust};
 pub(super) struct Landing {
     /// The entry at which the log had the draft.
     index: Index,
-    /// The paths whose rows may have to go, the deepest last. Rows are removed before any is written, so that the rules
-    /// for ignored files can follow a directory to its new path.
+    /// The paths whose rows may have to go, the deepest last. Rows are removed before any is written. The rules of an
+    /// ignore file belong to a directory of the log, and apply at the path of its row. So a renamed directory loses its
+    /// old row first, and the rules then move to its new path.
     leaving: Vec<RelPath>,
 }
 
@@ -58,15 +59,20 @@ impl Step<'_> {
                 draft.len(),
                 self.now_ms - attempt.began_ms
             );
+            // This tells the engine not to place or compare the files of this entry, which came from this disk. If
+            // nothing differed, there is no such entry.
             self.cuts.landed = self.view.index().position().index;
             service.pace.succeeded(attempt.began_ms, copied_bytes, self.now_ms);
+            // Only now do its deletions and overwrites count towards a mass change. A cut that fails is weighed again.
             self.cuts.holds.committed(&service.directory, self.view.index());
+            // The lag is measured from the oldest change in the cut.
             let since_ms = draft.since_ms.unwrap_or(attempt.began_ms);
             self.effect(CutEffect::Committed { directory: service.directory.clone(), since_ms });
         } else {
             service.pace.found_nothing(attempt.began_ms);
         }
         service.trouble = None;
+        // If the log was told that the last cut is too old for a takeover, that can be taken back now.
         service.is_current = true;
         attempt.phase = Phase::Landing(Landing {
             index: self.view.index().position().index,
@@ -98,6 +104,8 @@ impl Step<'_> {
             self.clear_path(service, &path)?;
         } else if let Some((path, entry)) = service.draft.entries.pop_first() {
             if let Some(directory) = self.cuts.directory_of(&path) {
+                // The row is about to match the log. A path that stayed *uneven* would be read and compared in vain
+                // when cuts end.
                 directory.uneven.remove(&path);
             }
             entry.iter().try_for_each(|entry| self.land_entry(service, &path, entry, index))?;
@@ -110,7 +118,8 @@ impl Step<'_> {
             service.attempt = None;
             service.draft = CutDraft::default();
             if let Some(directory) = self.cuts.directory_of(&service.directory) {
-                // Only now are the waiting flushes satisfied, with the rows up to date.
+                // `covers` is the number of the last flush whose writes this cut has. Only now are those flushes
+                // satisfied, with the rows up to date.
                 directory.covered = covers;
             }
         }
@@ -139,7 +148,7 @@ impl Step<'_> {
         {
             self.effect(CutEffect::DropRows(id));
             // Placing the deletion could remove what the service has made there since. But a change by a client or a
-            // scrub still has to reach the folder.
+            // scrub (`to_place`) still has to reach the folder.
             if let Some(base) = row.base.filter(|base| !self.cuts.to_place.contains_key(&base.id)) {
                 self.effect(CutEffect::CancelPlacing(base.id));
             }
@@ -158,7 +167,11 @@ impl Step<'_> {
         let mut seen = entry.seen.clone();
         // A version that a client has written since the cut says nothing about the bytes on this disk.
         let record = self.view.index().record_at(path)?.filter(|record| record.changed <= index);
+        // The row leads from the inode to this path from now on, so the name need not stay in memory, unless it is one
+        // of several hard links.
         service.habits.forget_sole_name(path, Some(seen.stat));
+        // A file that was read while it was open for writing may get late bytes under the same times. This decides
+        // whether and when it is read again.
         self.review_doubt(service, path, entry, content_of(record.as_ref()))?;
         // The row serves as a cache: a file with these times has this content. That is true if the log's content came
         // from this file or is the one that it was known to have, and if its times would show a further write. If
@@ -168,7 +181,7 @@ impl Step<'_> {
             || content_of(record.as_ref()) == entry.origin.as_ref().map(|origin| origin.content);
         let times_show_writes =
             entry.secured().is_none_or(|secured| secured.trust != Trust::Nothing);
-        // A directory or a symlink has its body from the survey.
+        // A directory or a symlink has its body from the survey. The test of the kind is only defensive.
         if seen.body.is_none() && is_logged && times_show_writes {
             seen.body = record.map(|record| record.body).filter(|body| seen.has_kind_of(body));
         }
@@ -177,6 +190,7 @@ impl Step<'_> {
             self.mark(path.clone(), Suspicion::Unknown);
         }
         // The cut has the commits of this write-ahead log. Its stamp lets the next survey tell whether there are more.
+        // Without such a log, a commit changes the times of the database itself.
         if let Some(database) = entry.secured().and_then(|secured| secured.database.as_ref())
             && database.stamp.wal.is_some()
         {

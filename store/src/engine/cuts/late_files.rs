@@ -54,16 +54,20 @@ impl Step<'_> {
         mark: CutMark,
     ) -> Result<bool, Interruption> {
         // A journal or write-ahead log would bring its database into the survey, and that has to stay as it was copied.
+        // This comes before the test for deletions, since a commit deletes its journal, which must not fail the
+        // attempt. Only the name is tested.
         if path.split().is_some_and(|(_, name)| SideFile::parse_name(&name).is_some()) {
             return Ok(false);
         }
         // A row of the copied database may name the deleted file, whether that was the surveyed one or a later one of
         // its name. Its bytes are gone, so the attempt fails. An ignored file would not have been in the cut anyway.
+        // The deleted name is matched as that of a file (`false`).
         if mark.was_deleted && !self.is_ignored_in_cut(draft, path, false)? {
             return Err(Interruption::File(path.clone(), Obstacle::Changed));
         }
         match (self.known_for_cut(draft, path)?, self.view.folder().look(path)) {
-            // It is ignored, or was renamed. Then its new name has a mark of its own.
+            // It is ignored, or was renamed. Then its new name has a mark of its own, and the draft keeps the old one
+            // too, so that a row finds the file under either.
             (_, Found::Absent) => Ok(false),
             // It looks as the first survey found it. But if an outside process had it open then, its times prove
             // nothing. Nor do those of a directory whose whole tree is marked (`is_tree`): a late file can be deep
@@ -72,6 +76,7 @@ impl Step<'_> {
                 let secured = draft.entries.get(path).and_then(|entry| entry.as_ref()?.secured());
                 Ok(secured.is_some_and(|secured| secured.has_other_writer))
             }
+            // It is new or changed, or the look has failed. The survey then looks itself, and fails if it cannot.
             _ => Ok(true),
         }
     }

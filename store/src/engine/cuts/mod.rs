@@ -87,7 +87,8 @@ pub(super) struct Cuts {
     /// The directories that are about to get cuts again. Their single files wait, since those would mix moments.
     returning: Vec<RelPath>,
     /// The files in directories with cuts that a client or a scrub wants placed, and since when. No attempt begins
-    /// meanwhile, because its cut would send the disk's outdated version back to the log.
+    /// meanwhile, because its cut would send the disk's outdated version back to the log. The time limits that wait, so
+    /// that a file which cannot be placed does not stop cuts for ever.
     pub(super) to_place: BTreeMap<FileId, u64>,
     /// The last number that an attempt, a job, a question to the watcher or a flush has got. They share one counter, so
     /// the numbers tell whether a flush came before an attempt.
@@ -148,7 +149,8 @@ impl Cuts {
         number
     }
 
-    /// Whether the flush with this number still waits for a cut at or below a path.
+    /// Whether the flush with this number still waits for a cut at or below a path. When cuts are turned on or off, the
+    /// waiting flushes begin again with new numbers, so none waits for a cut that it has not demanded.
     pub(super) fn owes(&self, below: &RelPath, number: u64) -> bool {
         self.directories
             .values()
@@ -187,7 +189,8 @@ impl Cuts {
         self.services.get(directory).and_then(|service| service.draft.since_ms).or(marked)
     }
 
-    /// How the cuts of a service are getting on. While they are off, only the trouble that turned them off is reported.
+    /// How the cuts of a service are getting on. Cuts that keep failing can be turned off for a while, in favour of
+    /// single files. Then only that trouble is reported.
     pub(super) fn status(&self, directory: &RelPath, now_ms: u64) -> Option<CutStatus> {
         let status = self.services.get(directory)?.status(now_ms);
         (self.directories.contains_key(directory) || status.trouble.is_some()).then_some(status)
@@ -213,7 +216,7 @@ impl Cuts {
     }
 
     /// Whether the next cut may find changes at a path. A check of the folder must then not take a difference from the
-    /// log for damage.
+    /// log for damage. A write without an event is not known here; the check excuses open files by a test of its own.
     pub(super) fn may_find_changes(&self, path: &RelPath) -> bool {
         self.directories().any(|top| path.is_within(top) && self.unsent_since_ms(top).is_some())
     }
@@ -223,7 +226,8 @@ impl Cuts {
         &self.returning
     }
 
-    /// Whether this entry has a cut of this host's own draft, from which `landing` writes the rows.
+    /// Whether this entry has a cut of this host's own draft, from which `landing` writes the rows. The caller must
+    /// then not place its files: they came from this disk, where the service has moved on.
     pub(super) fn has_landed(&self, index: Index) -> bool {
         self.landed == index
     }
@@ -233,7 +237,8 @@ impl Cuts {
         self.services.values().flat_map(|service| service.draft.names_in(directory))
     }
 
-    /// A file that a cut of a directory has carried while it was open, in spite of the rule `open=skip`.
+    /// A file that a cut of a directory has carried while it was open, in spite of the rule `open=skip`. A cut without
+    /// its open files would be a state that never existed, so it overrides that rule, and an alarm says so.
     pub(super) fn unskipped(&self, directory: &RelPath) -> Option<&RelPath> {
         self.services.get(directory)?.unskipped.as_ref()
     }

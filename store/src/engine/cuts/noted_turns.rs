@@ -1,5 +1,8 @@
 //! Remembers the turns for which this very disk may take cuts.
 //!
+//! A *turn* is the time for which one host holds a service's lock. Its *token* is the index of the entry that granted
+//! the lock.
+//!
 //! A cut makes the log equal to the disk, so it deletes whatever the disk lacks. The log's word that cuts are on is
 //! therefore not enough: the index must also say that this disk had all the service's files, durably, when they were
 //! turned on. A folder that was replaced or restored lacks that note, and has to get all files first.

@@ -1,7 +1,8 @@
 //! The events that the state machine of cuts takes, and the effects that it asks the engine to carry out.
 //!
 //! A *cut* is the state of a service's directory at one moment. A *mark* says that a path may have changed, a *survey*
-//! compares the marked paths with the log, and the *supervisor* is the process that runs and pauses the service.
+//! compares the marked paths with the log, and the *supervisor* is the process that runs and pauses the service. A
+//! *turn* is the time for which one host holds the service's lock, and its *token* is the entry that granted it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -35,8 +36,9 @@ pub(in crate::engine) enum CutEvent<'a> {
     Marked(u64),
     /// The content worker has news, perhaps that a majority holds a file of a cut, or that the file has changed.
     Content(&'a ContentEvent),
-    /// Single files are about to be proposed. This is the last moment to withhold those of a service that needs cuts
-    /// again, since they would give the log a mixture of moments.
+    /// Single files are about to be proposed. A service whose cuts kept failing may send those for a while, if it
+    /// overwrites only one SQLite database. This is the last moment to withhold them if that time is over or it has
+    /// overwritten another file, since they would give the log a mixture of moments.
     BeforeFiles,
     /// A part of a cut is about to be proposed. Cuts with a file that has changed or is unreadable are given up first.
     BeforePart,
@@ -51,7 +53,8 @@ pub(in crate::engine) enum CutEffect {
     Watch(WatchRequest),
     /// Answer the waiting message of a supervisor, which pauses the service or lets it run accordingly.
     Answer(Request, PauseAnswer),
-    /// Make a request as a client would, to change the record of a service or to pin a cut.
+    /// Make a request as a client would, to change the record of a service or to *pin* a cut: to keep it as a snapshot
+    /// after a mass deletion, until the admin decides.
     Request(Request),
     /// Run this on another thread. [`CutEvent::Pass`] has to follow as soon as it has ended, because the service may be
     /// paused until the result is taken.
@@ -77,7 +80,8 @@ pub(in crate::engine) enum CutEffect {
     /// Cuts are on in a directory. Turn all its pending work into marks, so that no single file is sent between cuts.
     Began(RelPath),
     /// Cuts are off again, so replicate the directory file by file. At the `uneven` paths the rows may not match the
-    /// log, and no event would show that, so compare those explicitly.
+    /// log: a change was unsent when cuts began, or the log may have a cut whose rows were not written. No event would
+    /// show that, so compare those explicitly.
     Ended { directory: RelPath, uneven: BTreeSet<RelPath> },
     /// Read the file of a row although it looks unchanged, and take other bytes for an edit. Cuts have ended while the
     /// file was *in doubt*: it was last read while it was open for writing, so a queued write may have landed under the

@@ -18,11 +18,14 @@ pub(in crate::engine) struct SealedCut {
     /// The token of the turn. The log refuses the cut if another turn has begun.
     pub(in crate::engine) token: Index,
     /// When its pause ended, in milliseconds since 1970. The entry bears this time, so that a restore to a time has no
-    /// later writes. An attempt without a pause has none.
+    /// later writes. For a service that has ended, it is the end of the last survey. With `None`, the entry has its
+    /// ordinary time.
     pub(in crate::engine) paused_ms: Option<u64>,
     /// Any number of `Put`, `Remove`, `Rename`, `Attributes` and `DirectoryTime`, as in a transaction.
     pub(in crate::engine) steps: Vec<Step<CutContent>>,
-    /// Operations for the entry at which the cut takes effect. They keep or pin the former cut.
+    /// Operations for the entry at which the cut takes effect. They ask the history to *keep* the former cut for a
+    /// while, or *pin* it as a snapshot until the admin decides. In a later entry they could get lost, and a mass
+    /// deletion would have taken effect without them.
     pub(in crate::engine) companions: Vec<Op>,
 }
 
@@ -44,7 +47,8 @@ pub(in crate::engine) struct CutFile {
     /// The metadata of the copy, or else of the file. The offer fails if it finds others.
     pub(in crate::engine) stat: Stat,
     pub(in crate::engine) attributes: Attributes,
-    /// Whether the service had it open for writing. Such a file does not count towards a mass overwrite.
+    /// Whether the service had it open for writing. Such a file, a database say, changes with every cut. So it does not
+    /// count towards a mass overwrite, or normal operation would raise alarms.
     pub(in crate::engine) is_open: bool,
     /// The version of which it is an edit. Receivers can then update a spare copy instead of writing a whole new file.
     pub(in crate::engine) basis: Option<ContentId>,

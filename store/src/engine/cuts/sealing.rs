@@ -60,8 +60,8 @@ impl Step<'_> {
         &mut self,
         service: &mut ServiceCuts,
     ) -> Result<bool, Interruption> {
-        // A path that could not be surveyed may have changed, and only a pause can tell. New bytes need one too, so
-        // that all files are from one moment.
+        // A path that changed too quickly to be surveyed (`has_gaps`) holds still only in a pause. New bytes need one
+        // too, so that all files are from one moment.
         if service.draft.has_gaps || service.draft.present().any(|(_, entry)| entry.has_new_bytes())
         {
             return Ok(true);
@@ -75,7 +75,8 @@ impl Step<'_> {
         Ok(self.steps_of(service, sealing).is_none_or(|steps| !steps.is_empty()))
     }
 
-    /// Whether the locks of all services last while the nodes apply the cut.
+    /// Whether the locks of all services last while the nodes apply the cut. It compares their full lifetimes, since
+    /// the supervisors keep renewing them. Until it is true, the attempt waits, for `ANNOUNCED_MS` at most.
     pub(super) fn do_locks_outlast(&self, service: &ServiceCuts) -> bool {
         let mut locks = self
             .view
@@ -90,11 +91,13 @@ impl Step<'_> {
     /// Asks all supervisors to lengthen their locks, if the cut is so large that the shortest lock could expire while
     /// it is applied. That would stop a healthy service.
     pub(super) fn announce_cut(&mut self, service: &mut ServiceCuts) {
-        // A lock that is still long from an earlier cut is running out, so this does not ask how long it is.
+        // This compares with the shortest lifetime that a lock can have, not with the present ones. A lock that was
+        // lengthened for an earlier cut stays long only for a while, and could be short again when this one is applied.
         if least_ttl_ms(service) > *LOCK_TTL_MS.start() {
             let report = TurnReport::LargeCut(least_ttl_ms(service));
             self.change_service(&service.directory, ServiceAction::Report(service.token, report));
         }
+        // A small cut leaves this phase at once, since every lock outlasts it.
         service.enter(Phase::Announcing(self.now_ms + ANNOUNCED_MS));
     }
 
@@ -110,6 +113,8 @@ impl Step<'_> {
             service.enter(Phase::Sealing(sealing));
             return Ok(());
         }
+        // Without a plan, some files have to be copied after all, which needs a new pause. So this attempt counts as
+        // failed, and the next compares the whole directory again.
         let steps = self.steps_of(service, sealing).ok_or(Interruption::Log)?;
         // The log has this state already, so only the rows are written.
         if steps.is_empty() {
@@ -124,7 +129,7 @@ impl Step<'_> {
             companions: Vec::new(),
         };
         // The other hosts' room for old versions decides what counts as a mass overwrite. A cut does not wait for their
-        // answers, so they are asked before it matters.
+        // answers, so this is for the sake of later cuts.
         self.effect(CutEffect::AskForRoom);
         self.then(&service.directory, Task::Send(cut));
         Ok(())
@@ -138,8 +143,8 @@ impl Step<'_> {
     ) -> Result<(), Fatal> {
         self.weigh_cut(&mut cut, &service.draft)?;
         // A power outage may have damaged what the service had not synced. So the first cut after it asks the history
-        // to keep the one before, the last that is known to be whole. A later cut (`count` is above 0) would keep one
-        // that may have the damage. A companion would keep or pin the former cut already.
+        // to keep the one before, the last that is known to be whole. A later cut of this turn (`count` is above 0)
+        // would keep one that may have the damage. A companion would keep or pin the former cut already.
         if self.view.meets(Condition::AfterOutage)
             && service.pace.status().count == 0
             && cut.companions.is_empty()
@@ -147,7 +152,8 @@ impl Step<'_> {
             cut.companions.push(Op::Snapshot(SnapshotChange::KeepCuts));
         }
         service.enter(Phase::Sending);
-        // A service has only one cut on its way.
+        // A service has only one cut on its way, so this is only defensive. If an abandoned cut takes effect all the
+        // same, `follow_part` fails the new one.
         self.abandon_cut(&cut.directory);
         self.effect(CutEffect::Send(cut));
         Ok(())
@@ -169,7 +175,8 @@ impl Step<'_> {
             let record = self.view.index().record_at(path)?;
             let mut after = None;
             if let Some(entry) = entry {
-                // An ignore rule may have come after the survey, and the file must not be sent in spite of it.
+                // An ignore rule may have come after the survey, and the file must not be sent in spite of it. A
+                // deletion exposes nothing, so it is not checked again.
                 if self.is_ignored_in_cut(
                     &service.draft,
                     path,
@@ -178,6 +185,8 @@ impl Step<'_> {
                     service.draft.entries.remove(path);
                     continue;
                 }
+                // A file that was open for writing in the pause changes with every cut, and does not count towards a
+                // mass overwrite.
                 let is_open = service.supervisor.open.contains_key(&entry.seen.stat.ino);
                 after = self
                     .source_of(path, entry, is_open)?
@@ -241,7 +250,7 @@ impl Step<'_> {
                 inline,
             }))))
         };
-        // A directory or a symlink.
+        // A directory or a symlink. A regular file never has a body in a draft.
         if let Some(body) = entry.seen.body.clone() {
             return here(body, None);
         }
@@ -254,6 +263,7 @@ impl Step<'_> {
                         Some(bytes.clone()),
                     );
                 }
+                // A patch names its former version itself, so it needs no `basis`.
                 (Some((SecuredBytes::Patch(made), _)), _) => {
                     let version = made.opened.version;
                     let size = made.size;
@@ -271,6 +281,8 @@ impl Step<'_> {
                     }))));
                 }
                 (Some((SecuredBytes::Copy(copy), _)), _) => (Some(copy.place.clone()), copy.stat),
+                // A closed file can be read in the folder. If it changes after all, its offer notices, and the cut
+                // fails.
                 (Some((SecuredBytes::InPlace, stat)), _) => (None, stat),
                 // The file was not copied because the log had its content. That has to be true still: if the file has
                 // bytes of its own, or the log has changed at the origin, the cut would give the path a wrong content.
@@ -283,7 +295,9 @@ impl Step<'_> {
                 }
                 _ => return Ok(None),
             };
-        // With a basis, receivers can update a spare copy instead of writing the whole file.
+        // The *basis* is the version of which this one is an edit. With it, a receiver can update a former copy that it
+        // has kept, instead of writing the whole file. `basis_of` allows that only if the permissions are unchanged, so
+        // it needs those from the pause, not the row's older ones.
         let edited = self
             .view
             .rows()
@@ -301,8 +315,9 @@ impl Step<'_> {
     }
 }
 
-/// The kind and attributes that the cut gives a path. A directory keeps the log's time if its own only stands for that
-/// one, being a few steps later, so that this is not sent as a change.
+/// The kind and attributes that the cut gives a path. When placing adds a file to a directory, it sets the directory's
+/// time a few microseconds after the log's, so that programs list it again. Such a time *stands for* the log's, and
+/// must not be sent as a change.
 fn state_of(entry: &DraftEntry, record: Option<&Record>) -> PathState {
     let stat = &entry.seen.stat;
     let mut attributes = entry.seen.attributes();

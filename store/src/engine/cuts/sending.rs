@@ -2,8 +2,9 @@
 //!
 //! First the files of a cut are offered, until a majority holds each: the log must not name a content that the loss of
 //! one host would take with it. Then its steps are proposed, one *part* to an entry. The log only collects the parts,
-//! and the cut takes effect with the last. A cut advances only by the entries that are applied, so a refused or
-//! superseded proposal needs no handling: the same part is drafted again.
+//! and the cut takes effect with the last. A cut advances only by the entries that are applied, so a proposal that the
+//! leader turns down or loses needs no handling: the same part is drafted again. But if a part is applied and its
+//! outcome is a refusal, the cut fails.
 //!
 //! `outgoing` has the state of one cut on its way.
 
@@ -61,7 +62,8 @@ impl Sending {
         Some(entry)
     }
 
-    /// Waits again for the files whose holders are no majority of these members. Returns the offers of all cuts.
+    /// Waits again for the files whose holders are no majority of these members. Returns the offers of all cuts, since
+    /// the content worker has to learn the new members for each.
     pub(in crate::engine) fn regroup(&mut self, quorum: &Quorum) -> Vec<Ticket> {
         self.cuts.iter_mut().for_each(|cut| cut.regroup(quorum));
         self.cuts.iter().flat_map(OutgoingCut::tickets).collect()
@@ -82,6 +84,7 @@ impl Cuts {
     pub(in crate::engine) fn give_up_sending(&mut self) -> Vec<Ticket> {
         let mut offers = Vec::new();
         for cut in std::mem::take(&mut self.sending.cuts) {
+            // These are all its offers, the newest first, so that ending one does not start another that is queued.
             offers.extend(cut.tickets_to_end());
             self.not_sent(&cut.directory, SendFailure::Log);
         }
@@ -98,7 +101,8 @@ impl Cuts {
 
 impl Step<'_> {
     /// Stops sending the cut of a directory. If its last part was proposed, it may take effect all the same, so the
-    /// peers have to keep its files until that is decided.
+    /// peers have to keep its files until that is decided. The engine ends those offers when its proposal in flight has
+    /// an outcome.
     pub(super) fn abandon_cut(&mut self, directory: &RelPath) {
         let Some(cut) = self.cuts.sending.take(|cut| cut.directory == *directory) else { return };
         if cut.is_proposed() {
@@ -128,6 +132,7 @@ impl Step<'_> {
 
     /// Takes up an event of the content worker, if it is about a file of a cut.
     pub(super) fn follow_offer(&mut self, event: &ContentEvent) {
+        // The worker asks a peer again after any refusal. Only a lack of room is noted, so that the status can name it.
         let (ContentEvent::Held { ticket, .. }
         | ContentEvent::NoLongerHeld(ticket)
         | ContentEvent::Refused { ticket, reason: OfferRefusal::NoSpace, .. }
@@ -142,6 +147,8 @@ impl Step<'_> {
             ContentEvent::Held { content, size, ref stat, ref holders, .. }
                 if quorum.satisfied(|node| holders.contains(&node)) =>
             {
+                // If the file was read in the folder, `stat` shows whether it has changed since the pause, which spoils
+                // the cut.
                 cut.held(
                     ticket,
                     &Part { content, size, holders: holders.iter().copied().collect() },

@@ -164,11 +164,13 @@ pub(super) struct Habits {
     /// The inodes and paths of the files in the draft, and of those with several names. The supervisor lists only
     /// inodes, and a write through one hard link raises no event for the others.
     pub(super) names: BTreeSet<(u64, RelPath)>,
-    /// The mapped inodes that were synced and read since they were first listed. From then on their times show a write.
+    /// The mapped inodes that were synced and read since they were first listed. The sync write-protects their pages,
+    /// so from then on a write changes their times.
     pub(super) mapped: BTreeSet<u64>,
     /// The files that changed between their last early copy and the pause. Copying them early again would be in vain.
     pub(super) restless: BTreeSet<RelPath>,
-    /// The files that were being appended to in the last pause. Once closed, such a file counts as a finished upload.
+    /// The files that were being appended to in the last pause. Once closed, such a file counts as a finished upload:
+    /// it is not expected to change again, so it is sent whole from the folder, without a copy or a patch.
     pub(super) growing: BTreeSet<RelPath>,
     /// Until then all files are copied whole, because one that was not has changed after the pause and spoiled its cut.
     pub(super) careful_until_ms: u64,
@@ -222,7 +224,7 @@ pub(super) struct ServiceCuts {
     pub(super) token: Index,
     pub(super) supervisor: Supervisor,
     pub(super) switch: Switch,
-    /// Where the answer to the last report of a mode will be.
+    /// Where the answer will be, while the log is being asked to turn cuts on or off.
     pub(super) mode_report: Option<Receiver<Answer>>,
     /// When the next attempt may begin, and whether attempts keep failing.
     pub(super) pace: CutPace,
@@ -236,13 +238,16 @@ pub(super) struct ServiceCuts {
     /// The files that were read while they were open for writing, so that their times may hide a late write.
     pub(super) doubts: CutDoubts,
     pub(super) trouble: Option<Trouble>,
-    /// Whether a pause of the running service has succeeded. From then on, a failure to pause does not turn cuts off.
+    /// Whether a pause of the running service has succeeded. From then on, a failure to pause does not turn cuts off:
+    /// the service relies on them, and single files could give a standby a state that it never had.
     pub(super) was_paused: bool,
-    /// Whether an attempt has succeeded since cuts last kept failing.
+    /// Whether an attempt has succeeded since cuts last kept failing. It is false at first. Only while it is true is
+    /// the log told that the last cut is no longer too old for a takeover.
     pub(super) is_current: bool,
     /// The earliest time at which the log is told again whether the last cut is too old for a takeover.
     pub(super) report_ms: u64,
-    /// A file that a cut has carried while it was open, in spite of the rule `open=skip`.
+    /// A file that a cut has carried while it was open, in spite of the rule `open=skip`. A cut without it would be a
+    /// state that never existed. The path is kept for the alarm about that rule.
     pub(super) unskipped: Option<RelPath>,
     /// The files that a process outside the service has written, and when that was last seen.
     outsiders: BTreeMap<RelPath, u64>,
@@ -285,7 +290,8 @@ impl ServiceCuts {
     pub(super) fn has_doubts_for_flush(&self) -> bool {
         // A service without open files may have ended since its supervisor last said that it runs. Then the flush may
         // be the last before a move, which would lose a late write in any file in doubt, however it was written
-        // (`Occasion::End`). Otherwise only files with direct or asynchronous I/O count (`Occasion::Flush`).
+        // (`Occasion::End`). Otherwise only files with direct or asynchronous I/O count (`Occasion::Flush`), since
+        // other writes have landed when their call returns.
         let may_have_ended = self.supervisor.open.is_empty();
         let occasion = if may_have_ended { Occasion::End } else { Occasion::Flush };
         // The end of a service needs a reading that began with no writer left, since only that has all queued writes. A
@@ -336,7 +342,8 @@ impl ServiceCuts {
         CutStatus { trouble: trouble.map(|trouble| trouble.kind), files, ..self.pace.status() }
     }
 
-    /// The state of the next cut, as the rest of a sentence about it.
+    /// The state of the next cut, as the rest of a sentence about it. It is rough: all waits between attempts or for
+    /// the supervisor share one text.
     pub(super) fn progress(&self) -> &'static str {
         match self.phase() {
             _ if self.lacks_room() => "waits for free space: see `pickbox status`",

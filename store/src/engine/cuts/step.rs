@@ -36,7 +36,8 @@ pub(super) enum Task {
     Send(SealedCut),
     /// Write up to so many rows of a cut that the log has.
     Land(usize),
-    /// Adjust to the log. It has this token for the turn whose changes this host still has to send, if there is one.
+    /// Adjust to the turn whose changes this host still has to send, named by its *token*, the entry that granted its
+    /// lock. With `None` there is no such turn, so cuts end and the service is forgotten.
     Follow(Option<Index>),
     /// Turn cuts off, and forget the service unless its turn `goes_on`.
     End { goes_on: bool },
@@ -129,7 +130,8 @@ impl<'a> Step<'a> {
         let Some((directory, mut service)) = self.cuts.services.remove_entry(directory) else {
             return Ok(());
         };
-        // The answers go out even after an error, since a paused service waits for them.
+        // The service is put back even after an error. Such an error ends the node, and the effects are dropped with
+        // it; the supervisor then ends a pause by its own clock.
         let result = work(self, &mut service);
         for (request, answer) in service.supervisor.take_answers() {
             self.effect(CutEffect::Answer(request, answer));
@@ -143,8 +145,9 @@ impl<'a> Step<'a> {
             CutEvent::Pass => {
                 self.review_holds();
                 for directory in self.cuts.services.keys().cloned().collect::<Vec<_>>() {
-                    // No attempt runs during a switch. And an attempt can ask for a pause only as the answer to the
-                    // supervisor's waiting message, so it comes before `Report`, which may use that answer up.
+                    // No attempt runs during a switch. The supervisor keeps a message waiting here, and an attempt can
+                    // ask for a pause only as the answer to that. So it comes before `Report`, which may use that
+                    // answer up.
                     for task in [Task::Switch, Task::Advance, Task::Report] {
                         self.then(&directory, task);
                     }
@@ -154,7 +157,10 @@ impl<'a> Step<'a> {
             CutEvent::Supervisor(request, report) => self.take_message(request, report)?,
             CutEvent::Marked(number) => self.take_marks(number)?,
             CutEvent::Content(event) => self.follow_offer(event),
+            // A service that is about to get cuts again must send no single files, which would mix moments.
             CutEvent::BeforeFiles => self.review_single_files()?,
+            // A cut is proposed in *parts*, one to an entry. It is *spoiled* if one of its files has changed before a
+            // majority had it. It is never proposed again then, and has to end so that a new attempt can begin.
             CutEvent::BeforePart => self.end_spoiled_cuts(),
             CutEvent::PartApplied(part, outcome) => self.follow_part(part, outcome)?,
         }
@@ -174,11 +180,14 @@ impl<'a> Step<'a> {
             }),
             Task::Report => self.with_service(directory, |step, service| {
                 step.report_stale_cut(service);
+                // The service starts on the first answer. So that waits longer during a switch, or its first writes
+                // would be sent file by file.
                 service.supervisor.answer_if_due(step.now_ms, service.switch.is_under_way());
                 Ok(())
             }),
             Task::Survey(most) => self.with_service(directory, |step, service| {
                 let result = step.survey_next(service, most);
+                // A file that is unreadable, or changes during the pause, ends the attempt and lets the service run.
                 step.end_interrupted(service, result)
             }),
             Task::Send(cut) => {

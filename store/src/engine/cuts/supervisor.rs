@@ -160,7 +160,8 @@ impl Step<'_> {
     ) -> Result<(), Fatal> {
         let message = &report.message;
         // The supervisor of a former or unknown turn must not vouch for a pause of the present one. Nor can one whose
-        // lock has ended: the last cut of its turn is taken without a pause.
+        // lock has ended: the last cut of its turn is taken without a pause. On `NoTurn` it pauses nothing, and asks
+        // again later.
         let is_of_running_turn =
             self.cuts.services.get(&message.directory).is_some_and(|service| {
                 service.token == message.token && !self.has_turn_ended(service)
@@ -173,7 +174,8 @@ impl Step<'_> {
         }
         self.with_service(&message.directory, |step, service| {
             service.supervisor.receive(request, report, step.now_ms);
-            // The new list of open files may show that the service can no longer be sent file by file.
+            // A service whose cuts kept failing may be sent file by file while it overwrites only one SQLite database.
+            // The new list may show another file of the log that is open for writing, which ends that.
             step.review_fallback(service)?;
             let result = step.follow_supervisor(service, &message.step);
             step.end_interrupted(service, result)
@@ -201,14 +203,18 @@ impl Step<'_> {
                 // Even a pause without a cut has held up the service, so it delays the next one.
                 service.pace.paused(pause_us, self.now_ms);
                 // The pause has overrun only if it ended early while files were being secured. One that never began
-                // says nothing about the speed of copying, and must not make later cuts use clones.
+                // says nothing about the speed of copying, and must not make later cuts clone files instead of
+                // comparing them: clones fragment a file, which slows down each later pause.
                 service.habits.note_pause(is_paused && !is_whole, service.supervisor.pause_max_ms);
                 if let Some(attempt) = &service.attempt {
+                    // If pauses are long because the changed files are too large (`oversized`), the status names those.
                     service.growth.paused(pause_us, &attempt.oversized, self.now_ms);
                 }
-                // A pause without processes takes no time, and does not show that the service can be paused.
+                // A pause without processes takes no time, and does not show that the service can be paused. Once it
+                // has been, it keeps its cuts even if pausing fails later.
                 service.was_paused |= is_whole && pause_us > 0;
                 match service.phase() {
+                    // The report is of an earlier attempt's pause, and must neither confirm nor fail this one.
                     _ if current != Some(number) => {}
                     Some(Phase::Resuming) if is_whole => self.end_pause(service)?,
                     // The service has run while its files were read, so the copies may mix moments.
@@ -220,7 +226,8 @@ impl Step<'_> {
             }
             _ if is_paused || is_asked => {
                 // The supervisor has started over without a report of the pause. Its length is unknown, so the next
-                // attempt is delayed as after a long one.
+                // attempt is delayed as after a long one. The limit is capped, since it is huge for a service that has
+                // ended.
                 service.pace.held_up(
                     service.supervisor.pause_max_ms.min(READY_HELD_MS) * 1_000,
                     self.now_ms,
@@ -231,6 +238,8 @@ impl Step<'_> {
             PauseStep::Ready { .. } | PauseStep::Unable => match service.phase() {
                 // Open files can change without events, so this is what notices the need for a cut.
                 None => self.mark_open_files(service)?,
+                // The attempt has waited for this fresh list of the open files, which can change without events. Now it
+                // asks the watcher for the other changed paths.
                 Some(Phase::Asking) => self.ask_for_marks(service, Phase::Marking),
                 Some(_) => {}
             },

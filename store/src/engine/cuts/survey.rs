@@ -3,7 +3,8 @@
 //!
 //! Such a path has a *mark*, whose `Suspicion` says how far the file's times can be trusted. The comparison is the
 //! *survey*, and the list of differences is the *draft*. A survey reads metadata only; a job copies the bytes
-//! afterwards.
+//! afterwards. A service's `habits` are what earlier attempts have learnt about its files. Its `doubts` are the files
+//! that were read while open for writing, and may have got bytes since under the same times.
 //!
 //! A survey runs before the service is paused, and again in the pause. During the first the directory may change. Each
 //! such change brings another mark, so the survey in the pause corrects what an earlier one got wrong.
@@ -63,11 +64,15 @@ impl Step<'_> {
     /// writes through mappings, asynchronous writes, and those through a name that is gone.
     pub(super) fn mark_open_files(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
         let closed = std::mem::take(&mut service.supervisor.closed);
+        // Cuts are off, so no survey would take the marks.
         if !self.cuts.covers(&service.directory) {
             return Ok(());
         }
+        // These were marked as written at an earlier call. A mark stays until a survey has taken it, so they are read
+        // before the next cut, if they have not been yet.
         let mapped_and_read = std::mem::take(&mut service.habits.mapped);
         let has_times = self.view.folder().times_mapped_writes();
+        // This reaches the files that are only in the draft. The loop below finds only those with rows.
         for path in closed.iter().flat_map(|ino| service.habits.names_of(*ino)) {
             self.mark(path, Suspicion::Closed);
         }
@@ -92,6 +97,8 @@ impl Step<'_> {
                 Suspicion::Unknown
             };
             for (id, path) in self.rows_of_inode(service, ino)? {
+                // This notes how the file is written. Without it, one with queued writes would not be read again after
+                // its close.
                 service.doubts.opened(ino, io);
                 if suspicion == Suspicion::Written {
                     // The survey then reads it even if a renamed directory has outdated the path of the mark.
@@ -167,7 +174,9 @@ impl Step<'_> {
             Finding::Nothing => None,
         };
         let now = sight.as_ref().map(|sight| sight.stat);
-        // The second survey of a pause only adds the files that rows of a copied SQLite database may name.
+        // A process outside the service is not paused, and can write a file and commit an SQL row for it before the
+        // database is copied. So a second survey in the pause adds such files. It takes no deletion and no database
+        // (`takes_late`); their marks stay for the next cut.
         if service.only_adds() && !self.takes_late(path, known, now)? {
             return Ok(());
         }
@@ -208,8 +217,10 @@ impl Step<'_> {
         };
         if is_settled {
             service.draft.entries.remove(path);
+            // The row leads from the inode to this path, so only the names of hard links have to stay in memory.
             service.habits.forget_sole_name(path, now);
             if let Some(directory) = self.cuts.directory_of(path) {
+                // Its row matches the log, so it needs no extra comparison when cuts end.
                 directory.uneven.remove(path);
             }
         } else {
@@ -235,7 +246,7 @@ impl Step<'_> {
                 (Some(known), Found::Present(now)) => known.same_to_ctime(&now),
                 (None, Found::Absent) => true,
                 // A walk also marks what a cut leaves out, such as a socket. A name that is really new has a stronger
-                // mark.
+                // mark. The top of the folder has no row, so it is never known.
                 (None, Found::Present(_)) => path.is_root() || *mark == Suspicion::Unknown.into(),
                 _ => false,
             };
@@ -267,6 +278,7 @@ impl Step<'_> {
         path: &RelPath,
         record: Option<&Record>,
     ) -> Result<Finding, Interruption> {
+        // This is only defensive: only the top has no name, and `survey` has dealt with that.
         let Some((parent, name)) = path.split() else { return Ok(Finding::Exempt) };
         // Pickbox's own files are never replicated.
         if is_own(path) {
@@ -286,7 +298,9 @@ impl Step<'_> {
             // Taking an unreadable directory for an empty one would delete its files on all hosts.
             Found::Unknown(error) => return Err(failed_at(path)(error)),
         };
-        // SQLite's journal and write-ahead log are not replicated. Their commits travel in the copy of the database.
+        // SQLite's journal and write-ahead log are not replicated. Their commits travel in the copy of the database. If
+        // the log has such a file, the cut deletes it (`Nothing`), since it does not belong to the new version of the
+        // database.
         if let Some(database) = dir.database_beside(&name).known().map_err(failed_at(path))? {
             draft.unsurveyed.insert(parent.join(&database), Suspicion::Unknown);
             return Ok(Finding::Nothing);
@@ -322,6 +336,8 @@ impl Step<'_> {
             // The root of another file system.
             Kind::Special if stat.dev != self.view.folder().identity().dev => LeftOut::Beyond,
             Kind::Special => LeftOut::Special,
+            // Rules have to fit into a log entry. No line of a longer file is in force on any host, so it holds no
+            // other file back. The status reports it.
             Kind::File if is_ignore_file(&name) && stat.size > IGNORE_BYTES_MAX => {
                 LeftOut::LongRules
             }
@@ -373,6 +389,7 @@ impl Step<'_> {
     ) -> Result<bool, Fatal> {
         Ok(self.view.is_ignored(path, is_dir)?
             || draft.rules.by(path, is_dir).is_some()
+            // Only a real match counts here, not an edited ignore file whose text is still unknown.
             || self.view.rules_to_come()?.certainly_by(path, is_dir).is_some()
             || draft
                 .former_path(path)
@@ -480,7 +497,8 @@ impl Step<'_> {
             }
             return Ok(DraftEntry { seen, origin: None, bytes: DraftBytes::Known, is_new });
         }
-        // The close of a file with queued writes counts as a write, since those land under unchanged times.
+        // The close of a file with queued writes counts as a write, since those land under unchanged times. Doubts go
+        // by inode number, so they apply only to a file with a row of its own: a new one may have reused the number.
         let suspicion = own.map_or(suspicion, |_| service.doubts.weigh(stat.ino, suspicion));
         let from = logged.filter(|from| self.counts_as_rename(service, from, path, stat));
         // The draft has to say what the former path has now.
@@ -497,6 +515,7 @@ impl Step<'_> {
             Some(DraftEntry { bytes: DraftBytes::Known, origin, seen, .. }) => {
                 origin.as_ref().map(|origin| (origin.content, seen.stat))
             }
+            // An earlier survey has found that its bytes need reading, which the older row must not overrule.
             Some(_) => None,
             None => own.and_then(|row| Some((row.content()?, row.seen.as_ref()?.stat))),
         };
@@ -538,7 +557,8 @@ impl Step<'_> {
         if from == path || !from.is_within(&service.directory) {
             return false;
         }
-        // An earlier attempt could not plan this rename. And the second survey of a pause must not remove a name.
+        // An earlier attempt could not plan this rename. And the second survey of a pause must not remove a name, which
+        // a copied database may still refer to.
         if service.draft.unmovable.contains(path) || service.only_adds() {
             return false;
         }
@@ -555,8 +575,8 @@ impl Step<'_> {
         else {
             return Ok(None);
         };
-        // Sizes are not compared with the times: a version of a database includes its write-ahead log, and can be larger
-        // than its file. A disk may keep only whole seconds.
+        // An equal time suffices, even with another size: a version of a database includes its write-ahead log, and can
+        // be larger than its file. A disk may keep only whole seconds.
         let is_alike = stat.mtime == attributes.mtime
             || (stat.mtime.nanos == 0 && stat.mtime.secs == attributes.mtime.secs)
             || (size == stat.size && size <= INLINE_BYTES_MAX);
@@ -591,7 +611,8 @@ impl Step<'_> {
     }
 }
 
-/// The names that the rows and the log have in a directory, and those that are noted as not replicated.
+/// The names that the rows and the log have in a directory, and those that are noted as not replicated. The last are
+/// needed so that the note of a vanished one is dropped, or the status would list it for ever.
 pub(in crate::engine) fn known_names_in(
     view: &dyn CutView,
     path: &RelPath,
@@ -615,6 +636,8 @@ pub(in crate::engine) fn known_names_in(
 fn is_like(entry: &DraftEntry, seen: &Seen, record: &Record) -> bool {
     let stat = &entry.seen.stat;
     let has_same_content = match stat.kind {
+        // Placing sets a directory's time a few microseconds after the log's, which is no change (`stands_for`). It is
+        // the log's time that the cut has to correct, so the record decides.
         Kind::Directory => stands_for(stat.mtime, record.attributes.mtime),
         // A link with a new change time stays in the draft. Otherwise its row would keep the old one, which would count
         // as a change during each later pause.
@@ -630,6 +653,8 @@ fn is_like(entry: &DraftEntry, seen: &Seen, record: &Record) -> bool {
 /// Whether a file is no SQLite database, or its write-ahead log has no commits that the last cut lacked.
 fn has_no_new_commits(service: &ServiceCuts, sight: &Sight) -> bool {
     let Sight { path, dir, name, stat } = sight;
+    // A *stamp* has the metadata of the database and its write-ahead log. It is stored only when the log has the cut
+    // with those commits.
     match service.habits.stamps.get(path) {
         Some(stamp) => stamp.is_current(dir, name),
         None => {

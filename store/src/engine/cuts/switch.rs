@@ -102,12 +102,15 @@ impl Switch {
         match (standing.logged, standing.can_pause) {
             // A service from before there were cuts must not begin to be paused until the admin asks for that.
             _ if standing.has_former_defaults => CutMode::Off,
-            // This disk is not the one that had the cuts. With cuts off it gets all files, and can then turn them on.
+            // The host begins to take cuts as soon as it applies the entry that turns them on, if its index has the
+            // note from `NoteTurn`. So this disk lacks the note: it was replaced or restored, and its cut would delete
+            // what it lacks. With cuts off it gets all files, and can then turn them on.
             (CutMode::On, _) if !standing.is_cutting => CutMode::Off,
             // Cuts have kept failing, and would leave the standbys ever further behind. Single files are sound for this
             // service as long as the fallback lasts.
             _ if self.fallback_database(standing.now_ms).is_some() => CutMode::Failed,
-            // The fallback is over, so cuts are tried again.
+            // The fallback is over, so cuts are tried again. That holds even for a turn that has ended or a silent
+            // supervisor: the service relies on cuts, and its rest must not leave as single files.
             (CutMode::Failed, _) => CutMode::On,
             // A service that could never be paused is sent file by file. One that relies on cuts keeps them, and stays
             // at its last cut, because single files could give it a state that it never had.
@@ -123,8 +126,8 @@ impl Switch {
     /// Whether cuts are being turned on for a service that relies on them. Its single files then wait for the first cut,
     /// since they would give the log a mixture of moments.
     pub(super) fn withholds_single_files(&self, standing: &Standing) -> bool {
-        // They do not wait during an adoption, or while the folder lacks a file. Either may itself wait for one of those
-        // single files, and cuts would then never begin.
+        // They do not wait during an adoption, or if cuts are `Off` and the folder lacks a file. Either may itself wait
+        // for one of those single files, and cuts would then never begin.
         let must_wait = match standing.logged {
             // Nothing is being turned on. If this disk may not take the cuts, they are turned off first.
             CutMode::On => false,
@@ -162,7 +165,8 @@ impl Switch {
             _ if !standing.is_whole => due(0),
             // Without a checkpoint, a power outage could lose placed files, with the same result.
             Some(SwitchStep::Checkpoint(before)) if before == standing.checkpoints => return None,
-            // A cut would send the files that the folder had before it joined, although they are not judged yet.
+            // A cut would send the files that the folder had before it joined, although they are not judged yet. An
+            // adoption ends only with a checkpoint, so this is tested after one, and the next is asked for in a second.
             Some(SwitchStep::Checkpoint(_)) if standing.is_adopting => due(now_ms + AGAIN_MS),
             Some(SwitchStep::Checkpoint(_)) => report,
             None | Some(SwitchStep::Due(_)) => {

@@ -30,8 +30,9 @@ impl Step<'_> {
         record.and_then(|record| record.unsent()).map_or(CutMode::Off, |turn| turn.cuts)
     }
 
-    /// Whether the rule `defaults` keeps a service from having cuts, and they are off. While they are still on, its
-    /// supervisor is needed for pauses.
+    /// Whether the rule `defaults` keeps a service at the behaviour of a release without cuts, and they are off. Its
+    /// supervisor is then told that no pause will be asked for. While they are still on, its supervisor is needed for
+    /// pauses.
     pub(super) fn is_without_cuts(&self, directory: &RelPath) -> bool {
         self.view.index().rules().has_former_defaults(directory)
             && self.logged_mode(directory) == CutMode::Off
@@ -47,11 +48,18 @@ impl Step<'_> {
             is_cutting: self.cuts.directories.contains_key(directory),
             has_former_defaults: index.rules().has_former_defaults(directory),
             can_pause: service.supervisor.can_pause,
+            // A service that has had cuts keeps them even if it can no longer be paused, since single files could give
+            // it a state that it never had. A whole pause proves that it has. So does a turn that has run with cuts for
+            // a while, which is measured by the wall clock.
             has_had_cuts: service.was_paused
                 || record.is_some_and(|record| record.has_had_cuts(self.view.wall_ms())),
+            // A turn that has ended does not begin to have cuts; it only sends its rest.
             has_turn_ended: self.has_turn_ended(service),
+            // Cuts are not turned on while the folder lacks a file of the log, since the first would delete it.
             is_whole: self.view.meets(Condition::HasAllOf(directory)),
+            // Nor while the files from before the host joined are being compared: a cut would send them unjudged.
             is_adopting: self.view.meets(Condition::Adopting),
+            // Nor before a further checkpoint has made the placed files durable.
             checkpoints: self.view.checkpoints(),
             now_ms: self.now_ms,
         }
@@ -64,9 +72,12 @@ impl Step<'_> {
             .mode_report
             .take_if(|answer| !matches!(answer.try_recv(), Err(TryRecvError::Empty)));
         let standing = self.standing(service);
+        // While a report has no answer, the switch waits, since that report may still change the mode.
         match service.switch.advance(&standing, service.mode_report.is_none()) {
             Some(SwitchOrder::NoteTurn) => {
-                // Both the note and the files have to survive a power outage, or a later cut would delete what was lost.
+                // The note, in this host's index, says that this disk has all files of the service. `is_deciding_disk`
+                // reads it. Both the note and the files have to survive a power outage, or a later cut would delete
+                // what was lost.
                 self.effect(CutEffect::NoteTurn(service.token));
                 self.effect(CutEffect::Checkpoint);
             }
@@ -75,7 +86,7 @@ impl Step<'_> {
                 service.mode_report = Some(self.change_service(&service.directory, action));
             }
             // The start of the service has waited for this answer. During an attempt, the answer could end a pause
-            // before the files are secured.
+            // before the files are secured. The attempt or the message's own deadline answers it then.
             Some(SwitchOrder::Release) if service.attempt.is_none() => service.supervisor.let_run(),
             Some(SwitchOrder::Release) | None => {}
         }
@@ -93,7 +104,7 @@ impl Step<'_> {
     /// Makes a request as a client would, and returns where its answer will be.
     pub(super) fn ask(&mut self, query: Query) -> Receiver<Answer> {
         let (sender, receiver) = bounded(1);
-        // Nobody listens if the turn is sent by then.
+        // The receiver may be dropped before the answer comes, which is no error.
         let reply = Box::new(move |answer| drop(sender.try_send(answer)));
         self.effect(CutEffect::Request(Request { query, freshness: Freshness::Local, reply }));
         receiver
@@ -150,14 +161,19 @@ impl Step<'_> {
 
     /// Carries the marks and the draft over to a turn that this host has begun before its last one was sent.
     fn continue_cuts(&mut self, service: &mut ServiceCuts, token: Index) -> Result<(), Fatal> {
+        // The former supervisor is told that it has no turn. It must not vouch for a pause of the new one.
         service.supervisor.dismiss();
         service.token = token;
+        // A switch under way was for the former token, whose reports the log ignores now.
         service.switch = Switch::default();
         if let Some(Phase::Sending) = service.phase() {
-            // The log refuses a cut with the former token. The next attempt sends the changes again.
+            // The log refuses a cut with the former token. The next attempt sends the changes again. `Circumstances`
+            // keeps this from counting as a failure of cuts.
             self.abandon_cut(&service.directory);
             self.end_interrupted(service, Err(Interruption::Circumstances))?;
         }
+        // The log remembers only the last turns, so the note has to move on to the new one. It needs no checkpoint: if
+        // it is lost, an earlier note counts, or cuts are turned on anew.
         self.effect(CutEffect::NoteTurn(token));
         Ok(())
     }
@@ -165,7 +181,8 @@ impl Step<'_> {
     /// Takes up an unsent turn, and begins to take cuts if the log has them on.
     ///
     /// The disk must also be the one that had all files when they were turned on. A replaced or restored one would
-    /// delete or revert files on all hosts with its first cut.
+    /// delete or revert files on all hosts with its first cut. Such a disk takes no cuts, so the switch turns them off
+    /// in the log, and on again when it has all files.
     pub(super) fn begin_turn(&mut self, directory: &RelPath, token: Index) -> Result<(), Fatal> {
         let service = self.cuts.services.entry(directory.clone());
         service.or_insert_with(|| ServiceCuts::new(directory.clone(), token));
@@ -176,6 +193,7 @@ impl Step<'_> {
         {
             log::info!("event=cuts_on directory=\"{directory}\"");
             self.cuts.directories.insert(directory.clone(), CutDirectory::new(directory.clone()));
+            // The proof may be the note of an earlier turn, which the log will forget.
             self.effect(CutEffect::NoteTurn(token));
             self.effect(CutEffect::Began(directory.clone()));
         }
@@ -204,6 +222,8 @@ impl Step<'_> {
 
     /// Hands a directory back to the replication of single files.
     fn end_cuts(&mut self, service: &mut ServiceCuts) {
+        // `uneven` has the paths whose rows differ from the log, such as those that were unsent when cuts began. No
+        // event would bring them up again.
         let Some(CutDirectory { path: directory, mut uneven, .. }) =
             self.cuts.directories.remove(&service.directory)
         else {
@@ -223,7 +243,9 @@ impl Step<'_> {
             habits: std::mem::take(habits),
             draft: std::mem::take(draft),
         };
-        // Files whose times may hide a late write are reread, once the engine replicates single files again.
+        // Files whose times may hide a late write are reread, once the engine replicates single files again. `doubts`
+        // has their inodes, and `habits` their hard links. The draft goes along only so that another thread removes its
+        // copies.
         self.then(directory, Task::HandOver(Box::new(ended)));
     }
 }

@@ -24,14 +24,17 @@ use crate::securing::Obstacle;
 /// A fact about this host that is true or false at the moment. [`CutView::meets`] tells which.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Condition<'a> {
-    /// The host has replayed the log. Until then, the turns and entries that it sees may be long past.
+    /// The host has replayed the log. Until then, the entries and the *turns* (the times for which a host holds a
+    /// service's lock) that it sees may be long past.
     Live,
     /// The first scan is done, all ignore rules are known, and no halt forbids sending. A cut that is taken earlier
     /// could miss changes, or carry ignored files.
     MaySend,
-    /// The host is comparing the files that the folder had when it joined. Cuts are not turned on meanwhile.
+    /// The host is comparing the files that the folder had when it joined. Cuts are not turned on meanwhile, or the
+    /// first would send those files before they are judged.
     Adopting,
-    /// This run began after a power outage, which may have damaged what a service had not synced.
+    /// This run began after a power outage, which may have damaged what a service had not synced. So the first cut asks
+    /// the history to keep the one before it.
     AfterOutage,
     /// The disk is too full to write to, so copies go to memory and no patches are made.
     ShortOfSpace,
@@ -71,9 +74,11 @@ pub(in crate::engine) trait CutView {
 
     fn index(&self) -> &IndexDb;
     fn rows(&self) -> RowReader<'_>;
-    /// The rows with a change that is on its way as a single file.
+    /// The rows with a change that is on its way as a single file. A service whose cuts have failed may send single
+    /// files only while none of these overwrites a file beside its database.
     fn unsent_rows(&self) -> Vec<LocalId>;
-    /// The paths that exist on the disk but cannot be replicated.
+    /// The paths that exist on the disk but cannot be replicated. A survey looks at them again, so that the status
+    /// stops listing those that are gone.
     fn left_out(&self) -> &AllLeftOut;
     /// The files that the watcher has last reported as open for writing.
     fn open_for_writing(&self) -> &BTreeSet<RelPath>;
@@ -84,7 +89,8 @@ pub(in crate::engine) trait CutView {
     fn patches(&self) -> &Arc<PatchStore>;
     /// Looks at a name in the directory of a row.
     fn look(&mut self, parent: LocalId, name: &Name) -> Found;
-    /// Whether the file of a row may be an SQLite database.
+    /// Whether the file of a row may be an SQLite database. A second database forbids single files, since the two would
+    /// be copied at different moments.
     fn may_be_database(&mut self, id: LocalId) -> Result<bool, Fatal>;
     /// Reads the owner and the attributes of the entry `name` in `dir`. `known` is what its row says. An [`Obstacle`]
     /// concerns only this attempt, while a [`Fatal`] ends the node.

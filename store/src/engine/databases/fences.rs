@@ -10,7 +10,8 @@ use pickbox_fs::File;
 use pickbox_types::name::RelPath;
 
 /// The most fences, since each takes a file descriptor. A read-only connection without a fence may get an error, but
-/// can damage nothing.
+/// can damage nothing, since it cannot roll a journal back. A database with a connection that can write is not replaced
+/// at all.
 const FENCES_MAX: usize = 64;
 /// How often the fences are checked. No event says that the last reader has closed a file.
 const CHECK_MS: u64 = 5_000;

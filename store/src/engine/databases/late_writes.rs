@@ -40,8 +40,9 @@ impl Engine {
         row: &Placed,
         stat: &Stat,
     ) -> Result<bool, Fatal> {
-        // A file of another kind or size is no database, which saves the looks below. A row that is not displaced only
-        // waits here until its name is free: it must go back as the same file, not as a conflict copy.
+        // A file that is empty or does not consist of whole pages is no database, which saves the looks below. A row
+        // that is not displaced only waits here until its name is free: it must go back as the same file, not as a
+        // conflict copy.
         if !may_be_database(stat) || !row.is_displaced() {
             return Ok(false);
         }
@@ -71,7 +72,8 @@ impl Engine {
         let is_in_use = |database: &OpenDatabase| {
             database.file.lease() == Lease::Busy || (wal.is_some() && database.has_connections())
         };
-        // A database that has a log and cannot be opened may be in use too.
+        // A database that has a log and cannot be opened (`Unknown`) may be in use too. A file without SQLite's header
+        // is `Absent`, and is not.
         if database.may_be(is_in_use) {
             // This only decides what is reported: commits here reach no other host until the connection is closed.
             let is_unchanged = wal.is_none_or(|wal| wal.size == 0)
@@ -98,6 +100,8 @@ impl Engine {
             seen.body = None;
         }
         self.return_to_folder(id, unread)?;
+        // If the database could not return, both stay here for the next sweep. If only the log stays behind, the next
+        // start tries again.
         if self.return_wal_to_row(&kept, id)? {
             // It is proposed under its former name, so that the cluster lists it as a conflict with the file there.
             if let Some(base) = &row.base {
@@ -115,13 +119,15 @@ impl Engine {
             let database = self.tables()?.of_inode(ino)?;
             match database {
                 Some(id) => drop(self.return_wal_to_row(&name, id)?),
+                // A log has only changed pages, and is of no use without its database.
                 None => self.remove_kept_wal(&name),
             }
         }
         Ok(())
     }
 
-    /// Moves a log from quarantine to the database of a row. Returns false if that is not in the folder.
+    /// Moves a log from quarantine to the database of a row. Returns whether that database is in the folder, even if
+    /// the log could not be moved. Such a log stays in quarantine until the next start.
     fn return_wal_to_row(&mut self, kept: &Name, id: LocalId) -> Result<bool, Fatal> {
         // If the database is still in quarantine, its log stays there too, where `sweep_database` looks for it.
         let Some(row) = self.row(id)?.filter(|row| row.parent != LocalId::QUARANTINE) else {

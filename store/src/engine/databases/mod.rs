@@ -72,7 +72,8 @@ struct DatabaseCopies {
 }
 
 impl Databases {
-    /// Forgets a row that is gone, or stands for another inode.
+    /// Forgets a row that is gone, or stands for another inode. The fences stay: they belong to replaced files, which
+    /// readers may still have open.
     pub(super) fn forget(&mut self, id: LocalId) {
         self.all.remove(&id);
         self.lost_names.remove(&id);
@@ -127,8 +128,9 @@ impl Databases {
         self.all.iter().filter(move |(_, copies)| copies.pace.is_overdue(now_ms)).map(|(id, _)| *id)
     }
 
-    /// Whether a database was copied a short time ago. Later changes of other files do not wait for such a database: it
-    /// is on its way nearly all the time, and would delay each of them.
+    /// Whether a database was copied a short time ago. Later changes usually wait a moment for an earlier large file,
+    /// but not for such a database: it is on its way nearly all the time, and would delay each of them. Under
+    /// `order=strict` they still can.
     pub(super) fn keeps_changing(&self, id: LocalId, now_ms: u64) -> bool {
         self.all.get(&id).is_some_and(|copies| copies.pace.is_recent(now_ms))
     }

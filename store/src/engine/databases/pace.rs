@@ -71,8 +71,8 @@ impl CopyPace {
     /// [succeeded](Self::succeeded) has failed.
     pub(super) fn plan(&mut self, now_ms: u64) -> CopyPlan {
         if std::mem::take(&mut self.is_in_place) {
-            // A reading in place was interrupted. That says nothing about whether a whole copy can be made, so it counts
-            // as no failure, and a copy follows at once.
+            // A reading in place was interrupted. That says nothing about whether a whole copy can be made, so it
+            // counts as no failure, and adds no pause before the copy that follows.
             self.began_ms = None;
             self.copies_due = Some(STILL_COPIES_MIN);
         }
@@ -105,8 +105,9 @@ impl CopyPace {
         self.is_in_place
     }
 
-    /// A flush or a change of the log waits: the rest after a version is over. The pause after a failure stays, or the
-    /// database would be copied in vain all the time.
+    /// Ends the rest after a version, because a flush waits for the next copy, or a change of the log does: that cannot
+    /// be placed until a copy shows whether there are local commits. The pause after a failure stays, or the database
+    /// would be copied in vain all the time.
     pub(super) fn hurry(&mut self, now_ms: u64) {
         if self.failures.is_none() {
             self.next_ms = self.next_ms.map(|next_ms| next_ms.min(now_ms));
@@ -126,6 +127,7 @@ impl CopyPace {
     pub(super) fn succeeded(&mut self, size: u64, file: FileActivity, now_ms: u64) {
         let Some(began_ms) = self.began_ms.take() else { return };
         self.is_in_place = false;
+        // A flush that still needs a later copy ends the next rest by `hurry`.
         self.is_due = false;
         self.copies_due = Some(match file {
             FileActivity::Still => self.copies_due.unwrap_or(0).saturating_sub(1),
@@ -154,7 +156,9 @@ impl CopyPace {
         })
     }
 
-    /// Whether the rest after the last attempt has not ended yet, or only just. The database then counts as busy.
+    /// Whether the rest after the last attempt has not ended yet, or only just. The database then counts as busy, and
+    /// later changes of other files do not wait for it. Without the margin it would hardly ever count: its next copy
+    /// usually begins when the rest is over.
     pub(super) fn is_recent(&self, now_ms: u64) -> bool {
         self.next_ms.is_some_and(|next_ms| now_ms < next_ms + REST_MS_MIN)
     }

@@ -7,6 +7,8 @@
 //!
 //! [`crate::sqlite::placing`] makes the attempts. A *held* database is one that such an attempt has found without
 //! writers, and has locked for the exchange or rename. An *heir* is the file that the log has given a path to.
+//! `knows_databases` is false only at a level of the log at which older members replicate databases as plain files;
+//! this host then does the same.
 
 use std::sync::Arc;
 
@@ -131,7 +133,8 @@ impl Engine {
             Found::Absent if staged.is_some() => self.dir_step(row.parent)?,
             Found::Absent => return self.await_empty_file(local, row).map(|()| None),
         };
-        // Side files that came from another host are no part of this database's state.
+        // An older version or a client can have brought side files of another host here. SQLite would apply them to
+        // this database, and corrupt it.
         self.remove_foreign_side_files(row.parent, &row.name)?;
         let read = row.seen.as_ref().filter(|seen| seen.body.is_some());
         let stamp =
@@ -139,8 +142,8 @@ impl Engine {
         let Some((stamp, seen)) =
             stamp.filter(|(now, seen)| now.database.same_content_hint(&seen.stat))
         else {
-            // The file is unread or has changed, so it may have commits that the log lacks. They have to be read first: a
-            // commit that is sent only later, under the name of a conflict copy, would end the conflict.
+            // The file is unread or has changed, so it may have commits that the log lacks. They have to be read and
+            // proposed first, under its present name, so that the log sees their conflict with this change.
             self.ask_while_waiting(row.parent, &row.name)?;
             return Err(WaitReason::Look(row.parent, row.name.clone()).into());
         };
@@ -177,11 +180,13 @@ impl Engine {
                 )?;
                 DatabaseWait::Moment
             }
+            // Programs have it open, and it is locked so that the caller can write the version into it.
             Ok(locked @ Some(Cleared::Locked(_))) => {
                 // If the write fails, the change has waited since its first attempt.
                 self.databases.waiting.insert(local, change);
                 return Ok(locked);
             }
+            // It is held and can be renamed or exchanged (`Alone`), or it is no database after all (`None`).
             Ok(cleared) => return Ok(cleared),
             Err(DatabaseWait::Edited) => {
                 // It has commits that the row does not know. They are copied and proposed first, so they are not lost.
@@ -192,7 +197,8 @@ impl Engine {
             Err(why) => why,
         };
         if may_linger {
-            // Waiting for a moment without connections holds up the engine, so not every attempt may do it.
+            // Waiting for a moment without connections holds up the engine, so not every attempt may do it. Only an
+            // attempt that leaves the change waiting is counted, since only that is repeated.
             self.databases.linger_ms = now_ms + TICK_MS / 2;
         }
         Err(self.keep_waiting(local, change, &dir, &row.name, why).into())
@@ -230,7 +236,8 @@ impl Engine {
         let file = dir.file(&row.name);
         // A file that the daemon may not open cannot be checked. Its permissions will not change by themselves, so a
         // wait would never end. After any other failure it may be open, and is tried again. Only a busy lease counts,
-        // which shows a writer: a read-only connection can damage nothing.
+        // which shows a writer: a read-only connection can damage nothing. Where the file system has no leases, a
+        // writer goes unnoticed, but a wait could never end there either.
         let is_closed_to_us = matches!(file, Found::Unknown(FolderError::Blocked { .. }));
         if is_closed_to_us || !file.may_be(|file| file.lease() == Lease::Busy) {
             return Ok(());
@@ -334,6 +341,7 @@ impl Engine {
     ) -> Placing<Option<HeldDatabase>> {
         Ok(match self.clear_database(local, row, None)? {
             Some(Cleared::Alone(held)) => Some(held),
+            // It is no database. `Locked` needs a version to write, so it cannot come here.
             _ => None,
         })
     }
@@ -357,7 +365,9 @@ impl Engine {
     }
 
     /// Holds a database that is about to wait in quarantine because another file needs its name. One with a filled
-    /// write-ahead log cannot go: the log would stay behind, and its commits with it.
+    /// write-ahead log cannot go: the log would stay behind, and its commits with it. Holding writes the log into the
+    /// file if the daemon may do that. So this waits only for a file that it may not write, until a program has emptied
+    /// the log.
     pub(in crate::engine) fn hold_for_eviction(
         &mut self,
         local: LocalId,
@@ -460,7 +470,7 @@ impl Engine {
         // Any commits in it are those of the replaced version: `clear_database` had them read before it held the file.
         self.remove_kept_wal(kept);
         // Without its write-ahead log, the file is not the version under whose hash the history would keep it. So it is
-        // deleted.
+        // deleted, and this host's history lacks that version.
         Ok(has_filled_wal && self.disk.staging.unlink(name).is_ok())
     }
 
@@ -500,6 +510,8 @@ impl Engine {
         };
         let mut base = Base { version, ..base.clone() };
         base.view.body = body.clone();
+        // The interrupted write has left its own time on the file. With any other in the base, that would be proposed
+        // as an edit.
         base.view.attributes.mtime = seen.stat.mtime;
         // Its size alone does not make it a database, and only databases are written in this way.
         if self.open_database(row).surely_exists() {

@@ -1,9 +1,9 @@
 //! Notices that an SQLite database has changed, and asks for a consistent copy of it.
 //!
 //! The file of a database in use may be half written, and lacks the commits in its write-ahead log (WAL). So its bytes
-//! are never sent as they are. The content worker makes a copy, a *snapshot*, which is *offered* to the other nodes and
-//! gives the row its content. A commit to the WAL does not change the database file, so a *stamp* with the metadata of
-//! both shows whether the copy is still current. Only a database *at rest* is read like any other file.
+//! are never sent like those of a plain file. The content worker makes a copy, a *snapshot*, which is *offered* to the
+//! other nodes and gives the row its content. A commit to the WAL does not change the database file, so a *stamp* with
+//! the metadata of both shows whether the copy is still current. Only a database *at rest* is read like any other file.
 
 use std::sync::Arc;
 
@@ -49,7 +49,8 @@ fn is_at_rest(dir: &Dir, database: &OpenDatabase, seen: &Stat) -> bool {
         && database.file.stat().is_ok_and(|now| now.same_content_hint(seen))
 }
 
-/// The node that wrote the version on which a row is based: the one with the highest counter in its version vector.
+/// The node that wrote the version on which a row is based: the one with the highest counter in its version vector. The
+/// counters are indexes of the log, so the highest is the latest.
 pub(in crate::engine) fn author_of_base(row: &Placed) -> Option<NodeId> {
     row.base.as_ref()?.version.counters().max_by_key(|(_, counter)| *counter).map(|(node, _)| node)
 }
@@ -63,7 +64,8 @@ impl Engine {
     }
 
     /// Asks the watcher, once, to report databases while they are open: it keeps other open files back, and a database
-    /// may never be closed. If a walk has taken side files for plain ones, another walk finds the commits in them.
+    /// may never be closed. If a walk has taken side files (journals and WALs) for plain ones, before the level of the
+    /// log was raised, another walk finds the commits in them.
     pub(in crate::engine) fn watch_databases(&mut self) {
         if !self.databases.is_watcher_told && self.knows_databases() {
             self.databases.is_watcher_told = true;
@@ -74,11 +76,13 @@ impl Engine {
         }
     }
 
-    /// Opens the file of a row, if it is a database in the folder. Those in quarantine are left to its sweep.
+    /// Opens the file of a row, if it is a database in the folder. One in quarantine has its WAL under another name, so
+    /// a copy would lack those commits. `sweep_database` deals with it.
     pub(in crate::engine) fn open_database(
         &mut self,
         row: &Placed,
     ) -> Found<(Arc<Dir>, OpenDatabase)> {
+        // A database consists of whole pages. This saves opening most other files.
         let has_size = row.seen.as_ref().is_some_and(|seen| may_be_database(&seen.stat));
         if !has_size || row.parent == LocalId::QUARANTINE || !self.knows_databases() {
             return Found::Absent;
@@ -111,7 +115,8 @@ impl Engine {
         if let Seen::Small { stat, .. } = seen
             && self.inbound.writes_to(&stat)
         {
-            // The daemon is writing a version into this file, so these bytes are neither an edit nor a version.
+            // The daemon is writing a version into this file, so these bytes are neither an edit nor a version. A large
+            // sighting has no bytes that could be mistaken.
             return Ok(Seen::Large(stat));
         }
         if !seen.stat().is_some_and(may_be_database) || !self.knows_databases() {
@@ -121,6 +126,7 @@ impl Engine {
         if let Some((id, row)) = &copied {
             self.tidy_database(*id, row);
             if self.is_database_outdated(*id, row, hint) {
+                // The caller goes on to take the sighting in, which settles the row.
                 self.outdate_database(*id)?;
             }
         }
@@ -202,11 +208,13 @@ impl Engine {
         if self.contents.snapshots.is_on_offer(id) { Ok(()) } else { self.look_again(id) }
     }
 
-    /// Drops the content of a row and any offer of it, and asks for a new look, which leads to a new copy.
+    /// Drops the content of a row and any offer of it, and asks for a new look, which leads to a new copy. This is for
+    /// a copy that must not be proposed, as when it lacks commits or refers to a lost file.
     pub(in crate::engine) fn copy_database_again(&mut self, id: LocalId) -> Result<(), Fatal> {
         self.contents.snapshots.outdate(id);
         self.cancel_offer(id);
         self.forget_content(id)?;
+        // The row has no content to propose until the new copy is made.
         self.pending.unqueue(id);
         self.look_again(id)
     }
@@ -231,14 +239,18 @@ impl Engine {
         if self.contents.snapshots.is_on_offer(id) {
             return Ok(true);
         }
+        // An offer expects the metadata that the row has. Only a look that is being taken in shows that this is
+        // current.
         if sighted.is_none() {
             return Ok(false);
         }
-        // It may have been offered as a plain file until now.
+        // It may have been offered as a plain file until now. `changing` spaces the offers of plain files that keep
+        // changing; a database has its own pace.
         self.cancel_offer(id);
         self.contents.changing.forget(id);
         // A program that died in a transaction leaves a journal, and no copy can be made until that is rolled back.
         // This writes to the folder, so it obeys the halts of placing. Afterwards the file has to be looked at again.
+        // During a halt, the copies are tried and fail.
         if self.may(Activity::Place)
             && let Found::Present((dir, database)) = self.open_database(row)
             && recover(&dir, &database)
@@ -254,10 +266,12 @@ impl Engine {
             self.await_look(id, row, now_ms + LOOK_MS)?;
             return Ok(true);
         };
-        // A node that is a majority by itself has to keep a whole copy, and never reads in place (`LogOnly`). Its live
-        // file may change, and no other node need hold the version, so the log could name bytes that exist nowhere.
+        // A large file that holds still can be read *in place*: only its WAL is copied (`LogOnly`), and a write to the
+        // file ends the offer. A node that is a majority by itself never does that. Its live file may change, and no
+        // other node need hold the version, so the log could name bytes that exist nowhere.
         let is_alone = self.is_majority(&[self.me].into());
         let copies = self.databases.all.entry(id).or_default();
+        // A flush is waiting for this row, so the rest between two versions is cut short.
         if self.clients.barriers.flushes.wait_for(id) {
             copies.pace.hurry(now_ms);
         }
@@ -270,11 +284,14 @@ impl Engine {
                 let effort = if is_in_place { CopyEffort::LogOnly } else { effort };
                 let peers = self.peers();
                 let quorum = self.quorum();
-                // In a directory of which this host is the writer, the copy may name files beside it. The watcher
-                // reports the moment of the copy, so that the files of that moment are sent first.
+                // The SQL rows in the copy may refer to files beside it, such as uploads. The watcher reports the
+                // moment of the copy, so that the files of that moment are sent first. That order is promised only in a
+                // directory of which this host is the writer.
                 let directory = self.own_directory(id)?;
                 let reading =
                     Reading::Database { effort, moment: directory.as_ref().map(MomentScope::of) };
+                // No offer begins if the file is gone, has no path now, or is on offer already. A look finds out where
+                // it stands.
                 if self.offer_to(id, row, reading, peers, quorum)?.is_none() {
                     return Ok(false);
                 }
@@ -314,8 +331,9 @@ impl Engine {
         }
     }
 
-    /// Removes the empty journal that a copy makes in order to delay writers, unless an attempt is under way and may be
-    /// using it.
+    /// Removes the empty journal that a copy makes in order to delay writers: SQLite opens it before each transaction,
+    /// and waits while the daemon has a lease on it. A leftover is only litter, which SQLite ignores. It stays while an
+    /// attempt is under way and may be using it.
     fn tidy_database(&mut self, id: LocalId, row: &Placed) {
         if self.databases.all.get(&id).is_some_and(|copies| !copies.pace.is_attempting())
             && let Ok(dir) = self.dir(row.parent)

@@ -20,7 +20,9 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
-    /// The database to which a name in a directory belongs as a side file.
+    /// The database to which a name in a directory belongs as a side file. The name has to end like one, and the file
+    /// with the rest of the name has to be a database. The side file itself need not exist. If the database is gone,
+    /// the side file's first bytes decide.
     pub(in crate::engine) fn database_beside(
         &mut self,
         parent: LocalId,
@@ -30,14 +32,17 @@ impl Engine {
             return Found::Absent;
         }
         if !self.knows_databases() {
-            // The log's level does not allow special treatment yet. Once it does, another walk has to find this file.
+            // At this level of the log, older members replicate side files as plain ones, and this host does the same.
+            // Once the level is raised, another walk has to find this file.
             self.databases.were_plain_files = true;
             return Found::Absent;
         }
         Found::from(self.dir(parent)).and_then(|dir| dir.database_beside(name))
     }
 
-    /// The side files that may exist beside a name, if that is a database.
+    /// The side files that may exist beside a name, if that is a database. One that cannot be examined counts, since
+    /// the callers keep or move these files, and leaving one out could lose commits. `NAMED` lacks only the journal of
+    /// a transaction over several databases, which has no fixed name.
     pub(in crate::engine) fn side_files_of(&self, dir: &Dir, database: &Name) -> Vec<Name> {
         let named = SideFile::NAMED.into_iter().filter_map(|kind| kind.name_beside(database));
         let exists =
@@ -63,7 +68,8 @@ impl Engine {
         Ok(following)
     }
 
-    /// Whether a path is that of a side file.
+    /// Whether a path surely is that of a side file. In doubt it counts as an ordinary file, since the callers excuse a
+    /// side file from being sent or checked.
     pub(in crate::engine) fn is_side_file(&self, path: &RelPath) -> bool {
         path.split().is_some_and(|(parent, name)| {
             SideFile::parse_name(&name).is_some()
@@ -108,6 +114,8 @@ impl Engine {
         name: &Name,
         hint: Hint,
     ) -> Result<(), Fatal> {
+        // In a directory without a row, the database has none either. A failed look (`may_exist`) costs only a needless
+        // check.
         if let Some(parent) = parent
             && self.database_beside(parent, name).may_exist()
             && let Some((_, database)) = SideFile::parse_name(name)
@@ -127,8 +135,10 @@ impl Engine {
         hint: Hint,
     ) -> Result<bool, Fatal> {
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(false) };
-        // A row without `seen` is that of a deleted database, which has nothing to copy.
+        // A row without `seen` is that of a deleted database, which has nothing to copy. The hint of a write counts
+        // where the times are too recent to show one.
         let is_outdated = row.seen.is_some() && self.is_database_outdated(id, &row, hint);
+        // If a copy is on its way or planned already, the row needs no settling.
         if is_outdated && self.outdate_database(id)? {
             self.settle(id)?;
         }
@@ -175,6 +185,7 @@ impl Engine {
         local: Option<LocalId>,
     ) -> Placing<bool> {
         let (parent, name) = match (local, record) {
+            // The kind is not tested here: `database_beside` below says no for a directory or a link.
             (Some(local), _) => match self.tables()?.shared(local)? {
                 Some(row) if SideFile::parse_name(&row.name).is_some() => {
                     (row.parent, row.name.clone())
@@ -184,6 +195,7 @@ impl Engine {
             (None, Some(record @ Record { body: Body::File { .. }, .. }))
                 if SideFile::parse_name(&record.name).is_some() =>
             {
+                // Without its directory the file cannot be placed either, so this is asked again.
                 let Some(parent) = self.row_of(record.parent)? else { return Ok(false) };
                 (parent, record.name.clone())
             }
@@ -213,7 +225,8 @@ impl Engine {
     }
 
     /// Removes the side files of deleted databases from a directory that the log has deleted. They have no rows, so
-    /// nothing else would remove them, and they would keep the directory from becoming empty.
+    /// nothing else would remove them, and they would keep the directory from becoming empty. If it cannot be listed,
+    /// they stay, and so does the directory.
     pub(in crate::engine) fn remove_orphans_in(&mut self, directory: LocalId) -> Result<(), Fatal> {
         let Some(dir) = self.dir(directory).ok().filter(|_| self.knows_databases()) else {
             return Ok(());

@@ -45,8 +45,10 @@ impl Engine {
         end: SeriesEnd,
     ) -> Result<BTreeSet<LocalId>, Fatal> {
         let losses = || self.deletions.held.breaker.losses().map(|(.., loss)| loss);
-        // A place is renewed, as by an upgrade, if new files have replaced its deleted ones and no undecided loss is
-        // left there.
+        // The *place* (`vacancy_of`) of a deleted file is its directory, or the whole tree of the topmost directory
+        // that was deleted with it. A place is renewed, as by an upgrade, if new files have replaced its deleted ones
+        // and no undecided loss is left there. Replaced files have left the breaker, and directories and files with a
+        // copy were never in it, so these are what passes there.
         let mut renewed: BTreeSet<_> =
             replaced.iter().map(|loss| self.vacancy_of(&loss.deletion)).collect();
         // Otherwise one new file would let the deletion of all its neighbours pass.
@@ -87,6 +89,8 @@ impl Engine {
         // be held.
         let so_far =
             losses().filter(|loss| loss.fate == Fate::Beside && loss.deletion.file < newest);
+        // `Fate::Beside` marks every loss that has passed during a mass deletion. The limit is at least `FEW`, or a
+        // very low setting would hold even the maintenance flag.
         let most = match self.deletions.held.rule {
             HoldRule::Above { files, .. } => usize::try_from(files).unwrap_or(usize::MAX).max(FEW),
             HoldRule::Off => usize::MAX,

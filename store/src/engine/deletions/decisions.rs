@@ -10,7 +10,8 @@ use pickbox_types::breaker::Verdict;
 
 use crate::placed::{HoldNote, LocalId};
 
-/// The deletions that have yet to enter their hold. They count as not weighed until then, also after a crash.
+/// The deletions that have yet to enter their hold, which is filled in slices too. Until its turn, a row still counts
+/// as awaiting the mass-deletion check, so it is not sent. After a crash it is checked anew.
 #[derive(Debug)]
 pub(super) struct Intake {
     pub(super) hold: HoldNote,

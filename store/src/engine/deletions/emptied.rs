@@ -40,9 +40,10 @@ impl Engine {
     ) -> Result<(), Fatal> {
         // The watcher vouches only if it saw both halves of the rename, has no deletions from inside left to report
         // (`INCOMPLETE`), and saw no change of permissions. Its word covers just the move of this inode, so a row with
-        // another inode, or with wider permissions, is still searched (`is_opened` compares the permissions with
-        // the log, so it also finds an earlier `chmod` that is not committed). If the search were skipped wrongly, the
-        // directory would overtake a deletion that is not reported yet, and other hosts would show that file.
+        // another inode, or with wider permissions, is still searched (`is_opened` compares the permissions with the
+        // log, so it also finds an earlier `chmod` that is not committed). If the search were skipped wrongly, the
+        // directory would overtake a deletion that is not reported yet, and other hosts would show that file. `has` is
+        // true if any of the given hints is set.
         if hint.has(Hint::PAIRED)
             && !hint.has(Hint::INCOMPLETE.with(Hint::ATTRIBUTES))
             && let Some((id, row)) = self.row_at(parent, name)?
@@ -129,6 +130,7 @@ impl Engine {
                 {
                     search.rows.push(id);
                 }
+                // This includes a deleted directory, since the files that were in it have to be awaited too.
                 if !self.is_no_directory(id)? {
                     search.directories.push((id, None));
                 }
@@ -149,7 +151,9 @@ impl Engine {
                     return Ok(Some(Blocker::HeldDeletion));
                 }
                 // A queued deletion of a directory is not awaited. It may need the name of the directory that waits
-                // here, so each would wait for the other. And an empty directory shows no content.
+                // here, so each would wait for the other. The files that were in it are awaited on their own. Its other
+                // states are awaited, since they end without a draft: by a time limit, the mass-deletion check or a
+                // person.
                 let is_leaf =
                     row.base.as_ref().is_some_and(|base| base.view.body != Body::Directory);
                 // The log still has the file while it is missing (it may yet count as deleted), weighing (the deletion
@@ -180,7 +184,8 @@ impl Engine {
             Found::Present(found) => found.kind != Kind::Special && !seen.stat.same_inode(&found),
             // If the daemon may not read the directory, no deletion there will be reported.
             Found::Unknown(FolderError::Blocked { .. }) => false,
-            // A failed look does not prove that the file is there, so the directory waits.
+            // A failed look does not prove that the file is there, so the directory waits as for an unreported
+            // deletion. After `WAIT_MS` it goes on all the same, or a lasting error would block it for ever.
             Found::Absent | Found::Unknown(_) => true,
         };
         // The deletion of an ignored file is never sent, so there is nothing to wait for.

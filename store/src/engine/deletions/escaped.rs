@@ -27,7 +27,8 @@ use crate::state_file::{self, Survives};
 const ESCAPED_FILE: &str = "escaped";
 
 impl Engine {
-    /// Reads the escaped files of the last run. A damaged list is only logged: the files are still in the history.
+    /// Reads the escaped files of the last run. A missing list counts as empty. A damaged one is only logged: the files
+    /// are still in the history.
     pub(in crate::engine) fn load_escaped(&mut self) -> Result<(), Fatal> {
         match state_file::load(&self.disk.state.dir()?, ESCAPED_FILE)? {
             Some(escaped) => self.deletions.rejections.resume(escaped),
@@ -48,8 +49,9 @@ impl Engine {
 
     /// Records for hold `number` the deletions that passed before it and belong to the same accident.
     ///
-    /// Only files with ids below `newest` existed when the mass deletion began. The `spared` services have no part in
-    /// it. Deletions that look intended are left out, or a rejection would bring back what a user meant to delete.
+    /// Only files with ids below `newest` existed when the mass deletion began; a newer one, such as a temporary file,
+    /// is no victim of it. The `spared` services have no part in it. Deletions that look intended are left out, or a
+    /// rejection would bring back what a user meant to delete.
     pub(super) fn note_escaped(
         &mut self,
         number: u32,
@@ -92,9 +94,11 @@ impl Engine {
             passed.iter().filter(|entry| is_apart(entry) && passed_before(entry)).count() <= FEW;
         passed.retain(|entry| !is_apart(entry) || (!are_few && passed_before(entry)));
         let from_ms = passed.iter().map(|(at_ms, _)| *at_ms).fold(began_ms, u64::min);
-        // Files that had a copy did not count towards the hold, but are part of the same accident.
+        // A file whose content another file had was no loss, but may be part of the same accident: if it was deleted
+        // since `from_ms`, or earlier from a directory in which deletions are held now.
         let mut paths = self.deletions.vacancies.take_copies(from_ms, &emptied);
         // Directories are not counted as losses either. One that the log still has is in the hold, or was made again.
+        // There is no test for unrelated ones, so a directory that was deleted on purpose in that time comes back too.
         for path in self.deletions.vacancies.deleted_since(from_ms) {
             if self.index.resolve(path)?.is_none() {
                 paths.insert(path.clone());
@@ -166,6 +170,7 @@ impl Engine {
             if count == 0 {
                 reply(Answer::File(FileAnswer::Done(self.index.position().index)));
             } else {
+                // A `Request` needs a query. This one is never carried out, and rejects nothing.
                 let query = Query::Reject(HoldChoice::All);
                 let freshness = Freshness::default();
                 self.bring_back(Request { query, freshness, reply }, restore)?;
@@ -212,7 +217,8 @@ impl Engine {
             } else {
                 Source::Version(path.clone(), made)
             };
-            // A file that takes the path before the restore is committed must not be overwritten.
+            // A file that takes the path before the restore is committed must not be overwritten. The whole transaction
+            // then fails, and its files are tried again one by one.
             restore.checks.push(Check { path: path.clone(), expect: Expect::Absent });
             restore.steps.push(Step::Put { path: path.clone(), content });
         }

@@ -23,7 +23,7 @@ pub(in crate::engine) fn is_never_held(
 /// since it was made has it.
 ///
 /// Such a version can be restored however full the history is, so holding its overwrite would save nothing. An earlier
-/// snapshot does not have it.
+/// snapshot does not have it. The caller checks whether the other nodes have space to pin it.
 pub(in crate::engine) fn is_in_snapshot(index: &IndexDb, version: DisplacedVersion) -> bool {
     index.snapshots().all().iter().any(|snapshot| snapshot.index >= version.made)
 }
@@ -37,7 +37,8 @@ pub(in crate::engine) fn is_packed_on_disk(folder: &Folder, path: &RelPath) -> b
     let Some((parent, name)) = path.split() else { return false };
     let Some((objects, fan_out)) = parent.split() else { return false };
     // `git gc` deletes both single objects and the old packs that it has merged into a new one. `objects/pack` must
-    // still exist, or `rm -rf .git` would pass as packing. The same goes for `packed-refs` below.
+    // still exist, or `rm -rf .git` would pass as packing. The same goes for `packed-refs` below. Only their existence
+    // is tested, so deleting objects by hand from a repository that stays passes too.
     if is_loose_object(&fan_out, &name) || is_part_of_pack(&fan_out, &name) {
         return has_of_git(folder, &objects, "pack");
     }
@@ -78,7 +79,9 @@ pub(super) fn is_part_of_pack(directory: &Name, name: &Name) -> bool {
 
 /// Whether one of git's files may be in a directory. A look that fails does not count as absence.
 ///
-/// Only a certain absence shows that git has lost the file, or has released a lock.
+/// Callers ask about `objects/pack`, `packed-refs` and `HEAD`, and about `index.lock`, which shows that a git command
+/// is running. After a failed look they go on as if the file were there, so `is_packed_on_disk` then exempts the
+/// deletion.
 pub(super) fn has_of_git(folder: &Folder, directory: &RelPath, name: &str) -> bool {
     folder.look(&directory.join(&Name::made(name.to_owned()))).may_exist()
 }

@@ -4,7 +4,8 @@
 //! tree when another commit is checked out. It removes such a file together with its path in the index, and all files
 //! of the index are among its objects. So a file whose path left the index was deleted by git, which still has it. A
 //! file whose path is still in the index, or never was, was deleted by somebody else. All this holds only while the
-//! repository itself exists.
+//! repository itself exists. An edit that was never staged is not among the objects. This check does not notice if
+//! `git rm -f` discards one.
 //!
 //! In this file, "index" means git's index, and `top` is the top directory of a work tree.
 
@@ -92,8 +93,9 @@ impl Engine {
             .unwrap_or_else(|| top.join(&dot_git))
     }
 
-    /// The directory of the folder that a path in one of git's files leads to. An absolute path has several readings;
-    /// the first one that has a `HEAD` is a git directory.
+    /// The directory of the folder that a path in one of git's files leads to. The folder may be elsewhere on the host
+    /// that wrote an absolute path, so each ending of that is tried. The first one that has a `HEAD` is a git
+    /// directory.
     fn find_of_git(&self, from: &RelPath, written: &[u8]) -> Option<RelPath> {
         git_paths::candidates(from, written)
             .into_iter()
@@ -103,6 +105,8 @@ impl Engine {
     fn read_index(&mut self, top: &RelPath) {
         let directory = self.git_directory(top);
         let sibling = |name: &Name| self.read_of_git(&directory, name);
+        // An index that is missing, unreadable or too long changes nothing: no further path counts as removed, and the
+        // next version is compared with the last one that was read.
         let Some(bytes) = sibling(&named("index")) else { return };
         // An index that cannot be parsed proves nothing, so deletions in its work tree count as any others.
         let Some(paths) = checked_out(&bytes, sibling, hash) else {
@@ -119,7 +123,8 @@ impl Engine {
         }
     }
 
-    /// Whether a git command is changing one of these work trees.
+    /// Whether a git command is changing one of these work trees. A large series of deletions then waits, since git
+    /// writes its index only after it has deleted the files.
     pub(in crate::engine) fn is_git_at_work(&self, tops: &BTreeSet<RelPath>) -> bool {
         tops.iter().any(|top| has_of_git(&self.disk.folder, &self.git_directory(top), "index.lock"))
     }
@@ -161,7 +166,8 @@ impl Engine {
                 continue;
             }
             let Some(path) = self.path_of_row(*id)? else { continue };
-            // Only a path that has lately left the index was removed by git. Any other file may have no copy.
+            // Only a path that has lately left the index was removed by git. After `git rm --cached` the file stays,
+            // and a much later deletion of it is a user's.
             let Some(top) = self.deletions.repositories.given_up_in(&path).cloned() else {
                 continue;
             };
@@ -200,7 +206,8 @@ impl Engine {
     }
 
     /// Whether a row was an object or a pack of a repository that has a pack. `git gc` moves them into a new pack and
-    /// deletes them. If the whole repository is deleted, its packs are deleted too.
+    /// deletes them. If the whole repository is deleted, its packs are deleted too. It is not checked that a pack has
+    /// this very object. If the first `PACKS_MAX` names show no pack, the deletion counts like any other.
     fn is_packed_away(&self, row: &Placed) -> Result<bool, Fatal> {
         let Some(fan_out) = self.row(row.parent)? else { return Ok(false) };
         if !is_loose_object(&fan_out.name, &row.name) && !is_part_of_pack(&fan_out.name, &row.name)

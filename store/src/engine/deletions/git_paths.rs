@@ -10,7 +10,8 @@ pub(super) fn of_link(link: &[u8]) -> Option<&[u8]> {
     link.strip_prefix(b"gitdir: ")
 }
 
-/// The last name of a path.
+/// The last name of a path. For a link, that is the name of the directory with the work tree's index. When an index
+/// changes, this name finds the work trees that it may belong to.
 pub(super) fn last_name(written: &[u8]) -> Option<Name> {
     Name::new(parts(written).next_back()?).ok()
 }
@@ -18,7 +19,8 @@ pub(super) fn last_name(written: &[u8]) -> Option<Name> {
 /// The places in the folder that a path in the directory `from` may mean, the most likely first.
 ///
 /// An absolute path begins with the place of the folder, as the host that wrote it sees that. So any ending of it may
-/// be the path in the folder.
+/// be the path in the folder. The longest ending comes first, since a short one matches by chance more easily. The
+/// caller takes the first that has a `HEAD`.
 pub(super) fn candidates(from: &RelPath, written: &[u8]) -> Vec<RelPath> {
     // No real path is so long, and the work below grows with the square of the length.
     if written.len() > PATH_BYTES_MAX {

@@ -38,7 +38,8 @@ pub(in crate::engine) struct HeldDeletions {
     gathering: bool,
     /// Whether the folder is being walked.
     walking: bool,
-    /// The git work trees of the fresh deletions, while these wait for git.
+    /// The git work trees of the fresh deletions, while these wait for a git command to end. Only the index that it
+    /// writes last shows whether git deleted the files.
     pub(super) work_trees: Option<BTreeSet<RelPath>>,
     /// The rows of fresh deletions by inode number, in case a file turns up elsewhere and was only moved. Each has its
     /// birth time, which tells it from a new file with the same number. It has its change time too if it had the
@@ -61,7 +62,8 @@ pub(in crate::engine) struct HeldDeletions {
 pub(super) struct HoldFacts {
     pub(super) since_ms: u64,
     pub(super) kind: HoldKind,
-    /// The directories of its rows. A deletion of one of them must not pass while the rows are held.
+    /// The directories of its rows. A deletion of one of them is held too, since the log cannot delete a directory in
+    /// which it still has files.
     directories: BTreeSet<LocalId>,
     /// Until when new files can end it, in milliseconds of this run.
     young_until_ms: u64,
@@ -77,7 +79,8 @@ pub(super) enum HoldKind {
     /// Too many files were deleted.
     #[default]
     Deletions,
-    /// The histories have no room for the deleted files, all of which are older than this one.
+    /// The histories have no room for the deleted files. Files from this id on were made after the accident began, so
+    /// their deletions need not join the rest of its series.
     LargeDeletions(FileId),
     /// The histories have no room for the old versions.
     Overwrites,
@@ -141,7 +144,8 @@ impl HeldDeletions {
     }
 
     /// Notes that the histories have no room for the deleted files of a hold. A hold of overwrites keeps its kind,
-    /// which implies that already and says that not all its rows are deletions.
+    /// which implies that already and says that not all its rows are deletions. A hold of ignore rules takes no
+    /// deletions, and never comes here.
     pub(super) fn note_lack_of_room(&mut self, number: u32, newest: FileId) {
         if let Some(facts) =
             self.holds.get_mut(&number).filter(|facts| facts.kind != HoldKind::Overwrites)
@@ -165,8 +169,8 @@ impl HeldDeletions {
         self.holds.entry(number).and_modify(|facts| facts.replaced += 1);
     }
 
-    /// Whether at least half of the losses of a hold were replaced. One new file must not end a hold that was made for
-    /// one file too many.
+    /// Whether at least half of the losses of a hold were replaced. Being under the limit again is not enough: if the
+    /// limit was exceeded by one, a single new file would end the hold although nearly all files are still gone.
     ///
     /// `replaced > 0` is for a hold without counted losses, which would otherwise end although nothing was replaced.
     pub(super) fn is_mostly_replaced(&self, number: u32) -> bool {
@@ -214,7 +218,8 @@ impl HeldDeletions {
 
     /// The holds of the last run that are younger than the window, by the wall clock; none after the first call. The
     /// newest of them takes more deletions. So a restart during an accident does not split it into two holds. Holds of
-    /// ignore rules are left out, since they have no deletions.
+    /// ignore rules are left out, since they have no deletions. Their kind is known by then: the start has compared all
+    /// rows, and `stays_held` has noted it.
     pub(super) fn recall(&mut self, pending: &Pending, now_ms: u64, wall_ms: u64) -> Vec<u32> {
         if std::mem::replace(&mut self.has_recalled, true) {
             return Vec::new();
@@ -240,7 +245,7 @@ impl HeldDeletions {
     pub(super) fn hold_for(&mut self, pending: &Pending, now_ms: u64, wall_ms: u64) -> HoldNote {
         self.drop_decided(pending);
         // A hold of overwrites takes more changes at any age: overwriting may be slow, and one decision must cover it
-        // all.
+        // all. It was chosen here too, so `recent` below is normally the same hold.
         let of_overwrites = self.holds.iter().rfind(|(_, held)| held.kind == HoldKind::Overwrites);
         let of_overwrites = of_overwrites
             .map(|(number, facts)| HoldNote { number: *number, since_ms: facts.since_ms });
@@ -301,7 +306,8 @@ pub(super) fn chosen(
         HoldChoice::All => Ok(undecided),
         HoldChoice::One(id) => {
             let (node, number) = id.rsplit_once('-').unwrap_or((node_name, id));
-            // Each node numbers its own holds, so the number alone could decide another hold than the one meant.
+            // Each node numbers its own holds, so the number alone could decide another hold than the one meant. An id
+            // with the name of another member was sent to that member, and does not come here.
             if node != node_name {
                 return Err(format!(
                     "there is no hold {id}, because no host is named {node}; `pickbox held` lists the ids"
@@ -320,6 +326,7 @@ pub(super) fn chosen(
 pub(in crate::engine) fn alarm(line: &HoldLine) -> String {
     let HoldLine { id, node, files, directories, .. } = line;
     let exemption = "If this is routine, `pickbox held` shows the line `pickbox rule set PATTERN hold=never` that exempts these files";
+    // A hold of rules has one row: an ignore file, or a renamed directory.
     if line.is_of_rules && *directories > 0 {
         return format!(
             "a rename is held: a directory on {node} has a new path, at which many of its files are ignored. Mirrors \

@@ -43,8 +43,8 @@ impl Engine {
         // Each service's changes are queued apart from those of the rest of the folder.
         self.note_zone(id)?;
         match row.hold {
-            // The row stores an approval of its deletion, or of an overwrite that has become a deletion. Weighing it
-            // again, as after a restart, would ask the person a second time.
+            // The row stores an approval of its deletion, or of another change (an overwrite, or one of ignore rules)
+            // that has become a deletion. Weighing it again, as after a restart, would ask the person a second time.
             Some(HoldState::Approved | HoldState::OverwriteApproved) => {
                 self.pending.approve_deletion(id);
             }
@@ -80,6 +80,8 @@ impl Engine {
         if !self.index.rules().has(&Assignment::Hold(Holding::Never)) {
             return Ok(false);
         }
+        // A row without a base is a new large file or a new ignore file. A directory is only held for a change of one
+        // that the log has.
         let (path, is_directory) = match &row.base {
             Some(base) => (self.index.path_of(base.id)?, base.view.body == Body::Directory),
             None => (self.path_of_row(row.parent)?.map(|parent| parent.join(&row.name)), false),
@@ -194,12 +196,14 @@ impl Engine {
         overwritten: &BTreeSet<LocalId>,
     ) -> Result<u32, Fatal> {
         let note = self.open_hold()?;
-        // If a proposal in flight fails, its deletions are weighed again.
+        // This returns the passed deletions that are still in the outbox. Those in flight cannot be stopped. They only
+        // lose their verdict, so that they are weighed again if their proposal fails.
         let recalled = self.pending.recall_passed();
         for recalled in self.deletions_of(recalled)? {
             self.deletions.held.set_fate(recalled.file, Fate::Held(note.number));
             rows.push(recalled.row);
         }
+        // There is no other intake now, since nothing is weighed while one exists.
         let mut intake = Intake { hold: note, rows: Vec::new() };
         for id in rows {
             if overwritten.contains(&id) {
@@ -320,14 +324,15 @@ impl Engine {
         let count = rows.len();
         let done = if verdict == Verdict::Pass { "approved" } else { "rejected" };
         // A hold of ignore rules has no part in the counts of deletions and overwrites, so these go on.
+        // `OverwritesDecided` is the answer for every hold that has other changes than deletions.
         if rows.iter().all(|id| self.is_held_rules(*id)) {
             log::warn!("event=ignore_rules_{done} count={count}");
             return Answer::OverwritesDecided { count };
         }
         // A decision starts a new count. With the old one, the next single deletion would be held again.
         self.deletions.held.breaker = Breaker::default();
-        // The count of overwritten bytes is reset only if it caused a hold. Approving some deletions says nothing about
-        // the room in the histories.
+        // The count of overwritten bytes is touched only while a hold for lack of room is open. Otherwise the decision
+        // says nothing about the histories. It is not checked that this hold is among the decided ones.
         if self.deletions.held.open(&self.pending).any(HoldFacts::lacks_room) {
             self.overwrites_decided(verdict);
         }
@@ -386,7 +391,8 @@ impl Engine {
         self.summarise_holds(2 * self.deletions.slice_rows)
     }
 
-    /// Whether [`Self::holds_pass`] has more to do.
+    /// Whether [`Self::holds_pass`] has more to do. `has_held_changes` says that rows have entered or left a hold and
+    /// are not in the summaries yet. A hold that merely exists is no work.
     pub(super) fn has_work_on_holds(&self) -> bool {
         self.is_carrying_out() || self.pending.has_held_changes()
     }
@@ -418,8 +424,9 @@ impl Engine {
             return Ok(());
         }
         if verdict == Verdict::Pass {
-            // Only `OverwriteApproved` is taken off the row again when nothing is left to overwrite (`stays_held`), so
-            // that the approval does not cover later changes of a file that still exists.
+            // `Approved` is for a deletion, and `set_row` drops it as soon as the row has a file. The approval of a
+            // file that exists must stay until its change is committed, so it has its own state, which `stays_held`
+            // ends.
             let approval = match row.hold {
                 Some(HoldState::Overwrite(_) | HoldState::Rules(..)) => {
                     HoldState::OverwriteApproved
@@ -429,7 +436,8 @@ impl Engine {
             return self.release_row(id, Some(approval));
         }
         self.pending.forget_deletion(id);
-        // A directory that is still on the disk can only be held for its rename.
+        // A directory that is still on the disk can only be held for a rename that would make many of its files
+        // ignored.
         if row.is_seen_directory() {
             self.reject_rename(id, row)
         } else if row.seen.is_some() {

@@ -30,6 +30,7 @@ impl Engine {
         for number in
             self.pending.holds().filter(|number| !self.deletions.decisions.covers(*number))
         {
+            // Both tests are only defensive: a hold with rows has facts, and its summary was just brought up to date.
             let Some(held) = self.deletions.held.holds.get(&number) else { continue };
             let Some(summary) = self.deletions.summaries.get(number) else { continue };
             let mut paths = Vec::new();
@@ -38,6 +39,8 @@ impl Engine {
             }
             let id = self.hold_name(number);
             // Some overwrites were replicated before the hold began. `undo_since` is the entry from which to undo them.
+            // It is the moment since which this node has displaced the most files (`worst`). The node has one such
+            // count for all holds.
             let overwrites = (summary.overwritten > 0).then(|| HeldOverwrites {
                 id: id.clone(),
                 files: summary.overwritten,
@@ -51,7 +54,9 @@ impl Engine {
                 directories: summary.directories,
                 paths,
                 overwrites,
+                // It is held because no history has room for the old versions.
                 lacks_room: held.lacks_room(),
+                // It is held because an ignore file or a rename would make many files ignored.
                 is_of_rules: held.kind == HoldKind::Rules,
             });
         }
@@ -84,6 +89,7 @@ impl Engine {
 
     /// A page of the files of one hold, without the first `skip`. The first page fixes the list.
     pub(in crate::engine) fn held_files(&mut self, hold: &str, skip: u64) -> Result<Answer, Fatal> {
+        // For one id, `chosen_holds` gives exactly one number, so the default is never used.
         let number = match self.chosen_holds(&HoldChoice::One(hold.to_owned())) {
             Ok(numbers) => numbers.first().copied().unwrap_or_default(),
             Err(why) => return Ok(Answer::NoHold(why)),
@@ -91,7 +97,8 @@ impl Engine {
         self.page_of(number, skip, |engine| engine.files_of_hold(number))
     }
 
-    /// A page of the files that the tree has although they are ignored. `finish-upgrade` shows them before they go.
+    /// A page of the files that the tree has although they are ignored. At an old level such files stay in the log's
+    /// tree. `finish-upgrade` lists them, because the new level takes them out of it; they stay on the disks.
     pub(in crate::engine) fn ignored_files(&mut self, skip: u64) -> Result<Answer, Fatal> {
         self.page_of(NO_HOLD, skip, |engine| {
             let rules = engine.agreed_ignore_rules()?;
@@ -113,7 +120,8 @@ impl Engine {
     }
 
     /// A page of the paths that `list` gives, without the first `skip`. The list is made for the first page and kept
-    /// until the last, so that changes in between neither shift the pages nor cost another listing.
+    /// until the last, so that changes in between neither shift the pages nor cost another listing. Only one list is
+    /// kept. If two clients list different holds in turn, it is made anew, and their pages can shift.
     fn page_of(
         &mut self,
         number: u32,

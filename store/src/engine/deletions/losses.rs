@@ -4,8 +4,9 @@
 //! - of what git still has ([`super::git`]);
 //! - of a path with the rule `hold=never`.
 //!
-//! Directories are no losses either. A *survey* holds what was read about many deletions ahead of the decision, in
-//! slices.
+//! Directories are no losses either. The last two kinds are taken out before `losses_among` is called. A *series* is
+//! deletions less than 2 s apart, which are decided together. A *survey* holds what was read about many deletions ahead
+//! of the decision, in slices.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +21,8 @@ use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::placed::LocalId;
 
-/// Files with one content that are checked for remaining copies; more count as deleted.
+/// Files with one content that are checked for remaining copies; more count as deleted, which can only lead to a
+/// needless hold.
 const COPIES_MAX: usize = 1_024;
 
 /// A file, symlink or directory that the log has, and that was deleted on this disk.
@@ -67,13 +69,15 @@ pub(in crate::engine) struct Loss {
 pub(super) enum Fate {
     /// It is counted, and its series of deletions is being decided.
     Undecided,
-    /// It passed while there was no mass deletion.
+    /// It passed while there was no mass deletion. A later hold may claim it as `Escaped`.
     Passed,
-    /// It passed during a mass deletion, as no part of it.
+    /// It passed during a mass deletion, as no part of it. Only a limited number may pass so, and a rejection restores
+    /// it only if its directory turns out to be emptied.
     Beside,
     /// It is in the hold with this number.
     Held(u32),
-    /// It passed before the hold with this number began, and belongs to it.
+    /// It passed before the hold with this number began, and belongs to it. A rejection of the hold restores it from
+    /// the history.
     Escaped(u32),
 }
 
@@ -96,6 +100,8 @@ impl Engine {
         // The paths of the directories, since a mass deletion has many files in each.
         let mut directories = BTreeMap::new();
         for id in rows {
+            // The callers pass rows that await the check or are held right now, which a file that has come back is not.
+            // So the survey only supplies what the log had when the row was read.
             if let Some(known) = survey.deletion(id) {
                 deletions.push(known.clone());
                 continue;
@@ -168,8 +174,9 @@ impl Engine {
 
     /// The number of remaining files with the contents of the deleted ones, counted no further than needed.
     ///
-    /// Each file excuses only one deletion. So a copy that is counted here is marked as spent, and cannot also count as
-    /// the new file that replaces another deleted one.
+    /// Each file excuses only one of these deletions. A copy that is counted is also marked as spent, so that
+    /// `replacements.rs` does not take it for a new file that makes up for another deleted one. The mark is not tested
+    /// here, so the same copy can excuse an equal file of a later series.
     fn surviving_copies(
         &mut self,
         gone: &[DeletedFile],

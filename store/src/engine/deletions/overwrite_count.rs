@@ -16,8 +16,9 @@ use serde::{Deserialize, Serialize};
 pub(in crate::engine) struct Overwrites {
     pub(super) rule: BrakeRule,
     pub(super) count: OverwriteCount,
-    /// When the other nodes were first asked for their room in this run or after a pause, and when last. The first time
-    /// limits the wait for answers, and the last one spaces the questions.
+    /// When the other nodes were first asked for their room in this run or after a minute without questions, and when
+    /// last. The first time limits the wait for answers, after which the last known room counts. The last one spaces
+    /// the questions.
     pub(super) asked_ms: Option<(u64, u64)>,
     /// The bytes that this node has displaced into snapshots since it last asked. The reported `pinnable_bytes` do not
     /// include them yet.
@@ -33,7 +34,8 @@ pub(super) struct OverwriteCount {
     pub(super) brake: Brake,
     /// The room in the largest history of the other nodes. One copy of a version is enough to bring it back.
     pub(super) room: HistoryRoom,
-    /// The bytes that snapshots can still pin on the other nodes.
+    /// The bytes that snapshots can still pin on the node with that largest history. Beyond them, a version that a
+    /// snapshot keeps counts like any other.
     pub(super) pinnable_bytes: u64,
 }
 
@@ -52,7 +54,8 @@ pub(in crate::engine) struct DraftCount {
 /// What a change costs the histories.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::engine) enum HistoryCost {
-    /// It displaces nothing that only the histories would have afterwards.
+    /// It displaces nothing that only the histories would have afterwards, as with a new file, a rename or a content
+    /// that another file has too. An exempt change counts as this too.
     Nothing,
     /// A snapshot keeps these bytes.
     Pinned(u64),

@@ -1,8 +1,8 @@
 //! Holds changes before the last good versions would leave the histories. The rule is in [`pickbox_types::brake`].
 //!
-//! Bytes count alike whether their file is deleted, overwritten, or replaced under any name. A change is weighed when it
-//! is about to be proposed, and counted when it is applied. A series of deletions is also weighed as a whole before that.
-//! Writes of clients, which include restores, are neither.
+//! Bytes count alike whether their file is deleted, overwritten, or replaced under any name. A change is weighed when
+//! it is about to be proposed, and counted when it is applied. A series of deletions is also weighed as a whole before
+//! that. Writes of clients are neither: they name each file on purpose, and include the restores that undo an accident.
 //!
 //! A version is *displaced* when its file is overwritten or deleted. The *brake* counts the versions that this node
 //! has displaced lately, and compares them with the *room* in the histories of the other nodes, from which a restore
@@ -110,7 +110,8 @@ impl Engine {
     }
 
     /// Weighs the change of a queued row, and holds it if it is one overwrite too many. Returns what the change costs
-    /// the histories, or why the draft cannot take it.
+    /// the histories, or why the draft cannot take it. `Blocker::HeldDeletion` stands for any hold, and passes on to
+    /// the rows that need this one.
     pub(in crate::engine) fn weigh_overwrite(
         &mut self,
         id: LocalId,
@@ -181,8 +182,8 @@ impl Engine {
             .then_some(HistoryCost::Version(version, content))
     }
 
-    /// Whether a queued row is a new large file, which the other nodes would store in the space that their histories
-    /// have borrowed.
+    /// Whether a queued row is a new large file, which the other nodes would store in free disk space. Their histories
+    /// borrow that space for recent versions, and give it back as the disks fill.
     fn takes_room(&self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
         let is_large = row.seen.as_ref().is_some_and(|seen| seen.stat.size > INLINE_BYTES_MAX);
         // A file with a base is weighed by the version that it displaces. A small one travels in the log and takes
@@ -219,7 +220,8 @@ impl Engine {
     }
 
     /// Checks whether the `fresh` (undecided) deletions must be held for their size. If so, returns an id above those
-    /// of all files that belong to the mass deletion. `newest` is above all ids.
+    /// of all files that belong to the mass deletion: the deletions of newer files do not join the hold. `newest` is
+    /// above all ids.
     pub(super) fn exceeding_room(
         &mut self,
         fresh: &[Deletion],
@@ -311,7 +313,8 @@ impl Engine {
         if !self.is_weighed(id, row)? {
             return Ok(None);
         }
-        // An edit of an outdated version becomes a conflict copy. It replaces nothing, so it needs no room.
+        // An edit of an outdated version becomes a conflict copy, and the log does not carry out a deletion of one.
+        // Neither displaces anything.
         let record = self.index.record(base.id)?.filter(|record| record.version == base.version);
         let Some((version, content)) = record.as_ref().and_then(version_of) else {
             return Ok(None);
@@ -356,9 +359,11 @@ impl Engine {
             && needed <= state.count.pinnable_bytes.max(ROOM_MIN.bytes)
     }
 
-    /// Whether a file is rewritten again and again. Only a few count as that, so that a mass cannot pass in this way.
+    /// Whether a file is rewritten again and again. Only a few are admitted for their many recent versions, so that a
+    /// mass cannot pass in this way.
     fn is_busy_file(&mut self, id: LocalId, file: FileId) -> Result<bool, Fatal> {
-        // A file that was admitted stays so, and does not take a second one of the few places.
+        // A database, or a file whose private copy is on offer, is known to be in use, and passes without that limit. A
+        // file that was admitted stays so, and does not take a second one of the few places.
         if self.is_sent_from_copy(id) || self.deletions.overwrites.busy.contains(&file) {
             return Ok(true);
         }
@@ -411,6 +416,8 @@ impl Engine {
                 state.count.pinnable_bytes.saturating_sub(state.pinned_bytes);
             state.pinned_bytes = 0;
             for peer in &peers {
+                // `ask` is false if a request is under way or the last answer is fresh. Any status will do, so the
+                // request needs no number.
                 if self.cluster.peer_statuses.ask(*peer, now_ms) {
                     self.ask_peer(*peer, 0, PeerRequest::NodeStatus)?;
                 }
@@ -449,6 +456,8 @@ impl Engine {
             self.metrics.counters.holds += 1;
             log::error!("event=overwrites_held hold={}", self.hold_name(note.number));
         }
+        // If this is a deletion, it has passed the check for the number of files. That verdict is dropped, or a later
+        // deletion of the file would skip the check.
         self.pending.forget_deletion(id);
         self.pending.hold(id, note.number);
         self.end_held_offer(id);
@@ -471,7 +480,9 @@ impl Engine {
         row: &mut Placed,
         decision: &Decision,
     ) -> Result<bool, Fatal> {
-        // Held deletions are handled by `vanished_for_good`.
+        // Deletions that the mass-deletion check has held are handled by `vanished_for_good`. These states are those of
+        // `hold_overwrite`, which holds single deletions too, and of a change that would make many files ignored
+        // (`Rules`).
         let Some(
             hold @ (HoldState::Overwrite(_) | HoldState::OverwriteApproved | HoldState::Rules(..)),
         ) = row.hold
@@ -488,7 +499,7 @@ impl Engine {
             // histories' room, or is a new ignore file. `Create` with a base means that the log has deleted the file,
             // so no version is left to protect.
             (Decision::Delete, _) | (Decision::Create, None) => true,
-            // A directory is held only for a rename.
+            // A directory is held only for a rename that would make many of its files ignored.
             (Decision::Propose(parts), _) if row.is_seen_directory() => parts.place == Part::Change,
             // The file leaves the hold if it has its old content again, or has become a busy file. So it does if
             // another host has edited it: the held version then becomes a conflict copy, and displaces nothing.
@@ -503,7 +514,8 @@ impl Engine {
             _ => false,
         };
         match hold {
-            // The hold was for one content or path. Any other has to be counted anew.
+            // The hold was for one content of an ignore file, or one path of a directory (`held_state`). Any other has
+            // to be counted anew. A new rule `hold=never` frees such a row in `release_exempt`.
             HoldState::Rules(note, content)
                 if displaces && self.held_state(id, row)? == Some(content) =>
             {
@@ -538,6 +550,7 @@ impl Engine {
         change: &Change,
         touched: &[Touched],
     ) -> Result<(), Fatal> {
+        // The most files that were displaced since any moment that the brake remembers.
         let count = self.deletions.overwrites.count.brake.worst().map_or(0, |(_, count)| count);
         // The entry of another node matters only if it restores what this one displaced. Finding that out takes a
         // lookup for each file, which is saved while at most one file is counted.
@@ -551,7 +564,8 @@ impl Engine {
                 continue;
             }
             // A restore frees room in the count, and is not counted itself, or undoing an accident would lead to a
-            // hold.
+            // hold. `count > 1` saves the same lookups for ordinary edits of a single file, whose restore then counts
+            // as an overwrite.
             let is_restore = count > 1 && self.count_restore(touch)?;
             // Only this node's own edits count. The writes of clients are other operations.
             let op = change.ops.get(touch.op).filter(|_| origin == self.me && !is_restore);
@@ -594,6 +608,7 @@ impl Engine {
             self.checkpoint_within(STORE_MS);
             return Ok(None);
         }
+        // Only files have bytes, so the path is not that of a directory (`false`).
         if touch.path.as_ref().is_some_and(|path| is_never_held(&self.index, path, false)) {
             return Ok(None);
         }
@@ -625,6 +640,7 @@ impl Engine {
         let state = &mut self.deletions.overwrites;
         match verdict {
             Verdict::Pass => state.count.brake = Brake::default(),
+            // The count expires after an hour without overwrites, and the time in the hold must not pass for that.
             Verdict::Hold => state.count.brake.renew(wall_ms(&self.disk.folder)),
         }
         state.busy.clear();

@@ -13,7 +13,8 @@ use pickbox_types::name::RelPath;
 use pickbox_types::requests::{Answer, Request};
 use serde::{Deserialize, Serialize};
 
-/// Files in one restore. A transaction of so few files has no limit on their sizes.
+/// Files in one restore. A transaction may have only a limited number of contents that do not fit into its entry. So
+/// few files stay within that at any size.
 const RESTORED_TOGETHER: usize = 32;
 /// The answer waits so long for the restores. A client or another node gives up after ten seconds.
 pub(in crate::engine) const RESTORES_AWAITED_MS: u64 = 5_000;
@@ -37,7 +38,8 @@ pub(in crate::engine) struct RestoreId {
     file: usize,
 }
 
-/// The number of files that a restore brought back, or why it failed.
+/// The number of files that a restore brought back, or why it failed. Paths that are taken again are skipped, and not
+/// counted.
 pub(super) type RestoreOutcome = Result<usize, String>;
 
 #[derive(Debug)]
@@ -123,12 +125,13 @@ impl OpenRejections {
         holds.iter().filter_map(|hold| self.held.remove(hold)).flatten().collect()
     }
 
-    /// Forgets the escaped files of all holds that are not `open`.
+    /// Forgets the escaped files of all holds that are not `open`. Such a hold was approved or has ended by itself, so
+    /// they stay deleted.
     pub(super) fn keep_holds(&mut self, open: &BTreeSet<u32>) {
         self.held.retain(|hold, _| open.contains(hold));
     }
 
-    /// The files that are on their way back.
+    /// The files that are on their way back, which count as pending work in reports and waits.
     pub(in crate::engine) fn restores(&self) -> impl Iterator<Item = RestoreId> + '_ {
         self.open.iter().flat_map(|(number, open)| {
             (open.done..open.escaped.len()).map(|file| RestoreId { rejection: *number, file })
@@ -157,7 +160,8 @@ impl OpenRejections {
     /// Answers the clients, because the node stops. The next run restores the rest.
     pub(in crate::engine) fn give_up(&mut self) {
         for (decider, answer) in self.take_answers(u64::MAX) {
-            // Only a client's answer can be given from here. One for another node needs the engine to send it.
+            // Only a client's answer can be given from here. One for another node needs the engine to send it. That
+            // node's client then gets no confirmation, although the rejection has taken effect.
             if let Decider::Client(request) = decider {
                 (request.reply)(answer);
             }
@@ -211,7 +215,9 @@ impl OpenRejections {
             }
             // A restore is all or nothing, so one bad file fails the others too. They are all tried again, one by one.
             Err(_) if open.done >= open.singly_until => open.singly_until = files.end,
-            // It failed alone too. It is given up, so that the files after it get their turn.
+            // It failed alone too. It is given up, so that the files after it get their turn. No restore begins without
+            // a leader or during a halt, but one that these interrupt is given up too. The file is still in the
+            // history.
             Err(why) => {
                 let path = open.escaped.get(open.done).cloned().unwrap_or_default();
                 log::warn!("event=first_deletion_not_restored path=\"{path}\" outcome={why}");

@@ -52,8 +52,10 @@ impl Engine {
     /// Notes the directories that an entry renamed. Installers rename the old version aside before they delete it, and
     /// put the new files at the former path.
     pub(in crate::engine) fn note_renames(&mut self, touched: &[Touched]) {
+        // The moment is this entry and not the next, since it may bring the new files too.
         let now = Moment { index: self.index.position().index, ..self.moment() };
         for touch in touched {
+            // `from` is the former path of something that moved.
             if let (Some(from), Some(to), Some(after)) = (&touch.from, &touch.path, &touch.after)
                 && after.body == Body::Directory
             {
@@ -66,10 +68,11 @@ impl Engine {
         self.deletions.vacancies.of(deletion.file, &deletion.path)
     }
 
-    /// Stops counting the losses that are back, or whose place another file has taken. Returns the latter.
+    /// Stops counting the losses that are back, or whose place another file has taken. Returns the latter: they pass
+    /// beside a hold, or are held as overwrites if no history has room for their bytes.
     ///
-    /// An overdue series of deletions still goes on. The files that were there before it may be the next to go, so they
-    /// replace nothing.
+    /// An overdue series of deletions has reached its time limit, and still goes on. The files that were there before
+    /// it may be the next to go, so they replace nothing.
     pub(super) fn take_replaced(&mut self, end: SeriesEnd) -> Result<Vec<Loss>, Fatal> {
         let from_ms =
             if end == SeriesEnd::Overdue { self.deletions.held.series.began_ms() } else { 0 };
@@ -89,6 +92,7 @@ impl Engine {
         for (vacancy, deleted) in places {
             let first = deleted.iter().map(|(since, _)| *since).min().unwrap_or(Index::MAX);
             let arrived = self.arrivals_in(&vacancy, first)?;
+            // Each loss is paired with at most one file, which arrived at or after its `since`.
             for (file, row) in data_loss::replacements(deleted, arrived) {
                 self.deletions.vacancies.spend(row, self.clock.now_ms);
                 replaced.extend(self.deletions.held.breaker.remove(file));
@@ -97,6 +101,7 @@ impl Engine {
         let held = &mut self.deletions.held;
         let back: Vec<_> = back.into_iter().filter_map(|file| held.breaker.remove(file)).collect();
         for loss in back.iter().chain(&replaced) {
+            // An escaped deletion was committed before its hold began, but was counted among the losses of that hold.
             if let Fate::Held(number) | Fate::Escaped(number) = loss.fate {
                 held.note_replaced(number);
             }
@@ -108,8 +113,8 @@ impl Engine {
     fn is_back(&self, loss: &Loss) -> Result<bool, Fatal> {
         let Deletion { row, file, .. } = loss.deletion;
         // This spares a large hold three lookups for each of its files. A row that still awaits the mass-deletion check
-        // (`is_weighing`), or is still in its hold, is still deleted. A loss that has passed has no such state, and has
-        // to be looked up.
+        // (`is_weighing`), or is still in its hold, is still deleted. A loss that has passed (without a hold, beside
+        // one, or before one) has no such state, and has to be looked up.
         let still_waits = match loss.fate {
             Fate::Undecided => self.pending.is_weighing(row),
             Fate::Held(number) => self.hold_of_deletion(row) == Some(number),
@@ -136,8 +141,8 @@ impl Engine {
     }
 
     /// Whether a deleted file can still be restored if a new one makes up for it. With the brake on overwrites, its
-    /// bytes either fit the histories or are held. Without it, only small files are safe: every node copies them from
-    /// the log.
+    /// bytes either fit the histories or are held. That is off by a setting, at an old level, and in a cluster of one.
+    /// Then only small files are safe: every node copies them from the log.
     ///
     /// Without this test, a program that replaces large files under new names, as ransomware does, would pass, and
     /// their old bytes might be kept nowhere.
@@ -203,6 +208,7 @@ impl Engine {
         if self.place_of(row)? != base.view.place {
             return Ok(Index::MAX);
         }
+        // A file that the log has deleted is about to go, so it counts as old.
         Ok(self.index.record(base.id)?.map_or(Index::ZERO, |record| record.named))
     }
 }

@@ -24,7 +24,8 @@ const LINKS_MAX: usize = 16 * 1024;
 pub(in crate::engine) struct Repositories {
     /// Those whose index was read.
     known: BTreeMap<RelPath, Repository>,
-    /// Those whose `.git` is a file, with the name of the directory that it leads to.
+    /// Those whose `.git` is a file, with the name of the directory that it leads to. When an `index` in a directory of
+    /// that name changes, these work trees are checked for whether it is theirs.
     links: BTreeMap<RelPath, Name>,
 }
 
@@ -101,6 +102,7 @@ impl Repositories {
         self.links.iter().filter(|(_, to)| *to == name).map(|(top, _)| top.clone()).collect()
     }
 
+    /// Forgets the paths of a work tree. Its link stays, so that a later version of its index is still found.
     pub(super) fn remove(&mut self, top: &RelPath) {
         self.known.remove(top);
     }
@@ -123,7 +125,8 @@ impl Repositories {
         self.of(path).map(|(top, ..)| top)
     }
 
-    /// The work tree from whose index git removed a path lately.
+    /// The work tree from whose index git removed a path lately. Old removals expire only when the index is read. That
+    /// is done before a large series of deletions is decided, but not before a small one.
     pub(super) fn given_up_in(&self, path: &RelPath) -> Option<&RelPath> {
         let (top, repository, name) = self.of(path)?;
         repository.given_up.contains_key(&name).then_some(top)

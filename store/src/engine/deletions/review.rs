@@ -19,11 +19,14 @@ impl Engine {
     /// that the flush must await, or it might name a hold that is about to end.
     pub(in crate::engine) fn guard_flushed(&mut self, zone: Zone) -> Result<ReviewNumber, Fatal> {
         if !zone.is_service() {
-            // Files that arrive together do not replace each other, and a flush ends such a batch. The flush of a
-            // service's directory says nothing about the rest of the folder.
+            // Files that arrived in one batch do not make up for each other, or the rest of a tree that was just copied
+            // in would excuse the deletion of half of it. A pause ends a batch, and so does a flush: a script that
+            // installs one version, flushes and installs the next may make no pause. The flush of a service's directory
+            // says nothing about the rest of the folder.
             self.deletions.vacancies.flushed();
         }
         let awaited = self.deletions.reviews.hurry();
+        // A review is owed or running. Its next slice is done at once, so that a small one does not delay the flush.
         if self.deletions.reviews.is_busy() {
             self.reviews_pass()?;
         }
@@ -34,7 +37,8 @@ impl Engine {
     pub(super) fn reviews_pass(&mut self) -> Result<(), Fatal> {
         let now_ms = self.clock.now_ms;
         // While the node is halted, its rows may not show the disk. While rows enter or leave a hold, a review could
-        // send deletions that a person has just rejected.
+        // send deletions that a person has just rejected. `put_off` drops a running review, which is then owed again,
+        // and lets waiting flushes go on.
         if !self.may_weigh() {
             self.deletions.reviews.put_off(now_ms);
             return Ok(());
@@ -59,7 +63,8 @@ impl Engine {
         let due_ms = self.deletions.reviews.due_ms(self.deletions.vacancies.arrived_ms());
         // The watcher has reported all deletions that it knows (`is_reported`), and none awaits the mass-deletion
         // check. Otherwise the count would lack the rest of the accident, and the hold could end too early. `is_busy`
-        // says here that a flush waits.
+        // says here that a flush waits, for which the watcher has reported everything. Deletions that are not weighed
+        // yet are then judged afterwards, and can get a hold of their own.
         let is_calm = self.deletions.held.is_reported(now_ms) && self.pending.weighing_count() == 0;
         self.deletions.reviews.is_busy()
             || (is_calm && due_ms.is_some_and(|due_ms| due_ms <= now_ms))
@@ -67,10 +72,14 @@ impl Engine {
 
     fn begin_review(&mut self) -> Result<Survey, Fatal> {
         let now_ms = self.clock.now_ms;
+        // The more rows are held, the longer the next review is put off.
         self.deletions.reviews.begin(self.pending.held_count(), now_ms);
+        // Holds without rows are forgotten, so that a decided one is not reviewed.
         self.deletions.held.drop_decided(&self.pending);
         // After a restart the breaker is empty, and must first count the holds of the last run.
         self.recall_holds()?;
+        // Only young holds for the number of deleted files. Those for lack of room, of overwrites or of ignore rules
+        // always need a person.
         let young = self.deletions.held.releasable(now_ms);
         let rows = young.into_iter().flat_map(|number| self.pending.held_in(number));
         Ok(Survey::of(rows, self.deletions.slice_rows))
@@ -101,6 +110,8 @@ impl Engine {
                 }
             }
         }
+        // This takes the files that are back or replaced out of the breaker, and credits them to their holds. With
+        // `Complete`, files from before the last series of deletions count as replacements too.
         self.take_replaced(SeriesEnd::Complete)?;
         let rule = self.deletions.held.rule;
         // The remaining losses are still too many.

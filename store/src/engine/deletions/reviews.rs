@@ -1,16 +1,18 @@
 //! When the young holds are reviewed, and how far a review is.
 //!
-//! A *hold* is deletions that await a person's approval; it is young for ten minutes.
+//! A *hold* is deletions that await a person's approval; it is young for ten minutes. After that its losses are no
+//! longer counted, so a review would find nothing wrong although the files are still gone.
 //!
-//! A review ends a hold whose files have copies or successors by now. It is owed after a file has arrived. A flush does
-//! not answer before the review that was owed at its time has ended, or it would name a hold that is about to end.
+//! A review ends a hold whose files have copies by now, or were replaced by new files in their directories. It is owed
+//! after a file has arrived. A flush does not answer before the review that was owed at its time has ended, or it would
+//! name a hold that is about to end.
 
 use pickbox_types::series::{PAUSE_MS, WAIT_MS_MAX};
 
 use crate::engine::deletions::survey::Survey;
 
-/// A review of the holds is followed by a rest of one millisecond for so many held rows. So a stream of new files
-/// cannot keep the engine busy with reviews of a large hold.
+/// From the beginning of a review to that of the next, there is a rest of one millisecond for so many held rows, unless
+/// a flush waits. So a stream of new files cannot keep the engine busy with reviews of a large hold.
 const REVIEWED_PER_MS: usize = 10;
 
 /// Reviews are numbered from 1, as they begin.
@@ -45,10 +47,10 @@ impl Reviews {
 
     /// Whether a flush that was given this number still has to wait.
     pub(in crate::engine) fn delays(&self, awaited: ReviewNumber) -> bool {
-        // Reviews that are owed later do not count, or steady arrivals would delay the flush for ever.
+        // Reviews that are owed later do not count, or steady arrivals would delay the flush for ever. Without
+        // `is_awaited`, which `put_off` clears, the flush would wait for as long as a halt lasts.
         let has_yet_to_begin = self.is_awaited && awaited > self.last_begun;
-        // The awaited review is the one that runs, or comes after it. `is_awaited` above is false once the review was
-        // put off, and the flush would then wait for as long as the halt lasts.
+        // The awaited review is the one that runs, or comes after it.
         let is_running = self.running.is_some() && awaited >= self.last_begun;
         has_yet_to_begin || is_running
     }
@@ -58,8 +60,8 @@ impl Reviews {
         self.is_awaited || self.running.is_some()
     }
 
-    /// When the next review begins by itself. It waits for a pause in the arrival of files, so that it sees a whole
-    /// installation, but for `WAIT_MS_MAX` at most. It never begins during the rest.
+    /// When the next review begins by itself. It waits for a pause in the arrival of files, so that it sees all that an
+    /// installer writes after deleting the old version, but for `WAIT_MS_MAX` at most. It never begins during the rest.
     pub(super) fn due_ms(&self, arrived_ms: Option<u64>) -> Option<u64> {
         let since_ms = self.owed_since_ms?;
         let quiet_ms = arrived_ms.unwrap_or(since_ms) + PAUSE_MS;

@@ -65,6 +65,8 @@ impl Engine {
         if !may_hold {
             return Ok(false);
         }
+        // An unread ignore file is not sent yet, and comes here again when it is read. A directory that was not renamed
+        // ignores nothing new.
         let Some(content) = self.held_state(id, row)? else { return Ok(false) };
         if row.is_seen_directory() && self.takes_a_place(id)? {
             return Ok(false);
@@ -89,6 +91,7 @@ impl Engine {
         }
         // The change gets a hold of its own, so that it is decided apart from any deletions.
         let note = self.deletions.held.new_hold(self.clock.now_ms, wall_ms(&self.disk.folder));
+        // Otherwise a later run could use the number again, and a late approval would decide the wrong hold.
         self.remember_number(note.number)?;
         self.deletions.held.note_kind(note.number, HoldKind::Rules);
         self.pending.hold(id, note.number);
@@ -115,18 +118,24 @@ impl Engine {
     pub(super) fn ignored_by_change(&mut self, id: LocalId) -> Result<Vec<RelPath>, Fatal> {
         let Some(row) = self.row(id)? else { return Ok(Vec::new()) };
         let is_rename = row.is_seen_directory();
+        // Only the files that the log has below the directory are counted, and a new one has none. Files that were
+        // moved into it are not counted.
         let Some(directory) = self.file_of(if is_rename { id } else { row.parent })? else {
             return Ok(Vec::new());
         };
         let Some(top) = self.index.path_of(directory)? else { return Ok(Vec::new()) };
         if is_rename {
             let Some(to) = self.path_of_row(id)? else { return Ok(Vec::new()) };
+            // These are the log's rules at the paths of this disk, like `to`: ignore files in the directory have moved
+            // with it.
             let then = self.ignore_rules_here()?;
             return self.newly_ignored(directory, |path| {
                 path.rebased(&top, &to).filter(|path| then.certainly_by(path, false).is_some())
             });
         }
+        // The file has no edit that will be proposed: it equals the log's, or is too large for an ignore file.
         let Some(rules) = self.rules_edited_in(id) else { return Ok(Vec::new()) };
+        // An edit moves nothing, so the log's paths are judged by the log's rules with this one file replaced.
         let then = self.agreed_ignore_rules()?.with_file(top, rules);
         self.newly_ignored(directory, |path| then.certainly_by(path, false).map(|_| path.clone()))
     }

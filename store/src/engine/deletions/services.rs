@@ -1,6 +1,7 @@
 //! Keeps the deletions of a service out of a hold that deletions elsewhere have caused.
 //!
 //! A hold waits for a person, and the standbys of a service must not fall behind for an accident in another directory.
+//! This concerns services whose files travel singly; cuts have a guard of their own.
 //!
 //! The service's deletions must be harmless by themselves, and it must keep as many files as it has lost. So
 //! `rm -rf *` is held with all of a service, however small that is.
@@ -23,6 +24,8 @@ impl Engine {
         fresh: &[Deletion],
         newest: FileId,
     ) -> Result<Zones, Fatal> {
+        // Its *breaker* has all files that were lost in the last ten minutes: those of `fresh`, held ones and sent
+        // ones.
         let held = &self.deletions.held;
         let mut spared = Vec::new();
         for (directory, _) in self.order.services.zones().services() {
@@ -37,7 +40,8 @@ impl Engine {
             if losses().any(|(.., loss)| self.pending.is_held(loss.deletion.row)) {
                 continue;
             }
-            // Its own deletions would be held anyway, for their number or for their size.
+            // Its own deletions would be held anyway, for their number or for their size. `is_mass_among` needs no test
+            // of `newest`: for each past moment it counts only the files that existed then.
             let own = fresh.iter().filter(|deletion| deletion.path.is_within(directory));
             if held.breaker.is_mass_among(held.rule, is_its) || !self.fit_into_histories(own)? {
                 continue;
@@ -58,6 +62,7 @@ impl Engine {
         services: &Zones,
         fresh: &[Deletion],
     ) -> Result<BTreeSet<LocalId>, Fatal> {
+        // This filter only saves reading the rows outside all services.
         let queued = self.pending.queued().filter(|id| self.order.services.zone(*id).is_service());
         let queued = self.deletions_of(queued)?;
         let own =

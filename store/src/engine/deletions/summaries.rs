@@ -18,7 +18,8 @@ pub(super) struct HeldRow {
     pub(super) hold: u32,
     pub(super) is_directory: bool,
     pub(super) is_overwritten: bool,
-    /// Its path, unless the sample leaves it out.
+    /// Its path; `None` for a directory, unless its rename is held. Clients tell such a rename from a deletion by that.
+    /// So the sample of any other hold has only files.
     pub(super) path: Option<Box<[u8]>>,
 }
 

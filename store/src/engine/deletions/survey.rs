@@ -37,7 +37,7 @@ impl Survey {
         self.unread.is_empty()
     }
 
-    /// Whether it has found nothing.
+    /// Whether it has found nothing. Such a survey is not worth keeping while the decision waits.
     pub(super) fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
@@ -59,6 +59,8 @@ impl Survey {
         self.has_copy.contains_key(&content)
     }
 
+    /// The file, path and size that the log had for a row when it was read. This does not say that the file is still
+    /// deleted: the caller asks only about rows that await the check or are held now.
     pub(super) fn deletion(&self, row: LocalId) -> Option<&Deletion> {
         self.rows.get(&row).map(|surveyed| &surveyed.deletion)
     }

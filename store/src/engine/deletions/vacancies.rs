@@ -46,7 +46,8 @@ pub(super) struct Vacancies {
     /// Renamed directories by their new paths, each with its former one.
     renamed: BTreeMap<RelPath, (RelPath, Moment)>,
     /// When files began to arrive after a pause or a flush. Files that arrived together do not replace each other:
-    /// otherwise the rest of a tree that was just copied in would excuse the deletion of half of it.
+    /// otherwise the rest of a tree that was just copied in would excuse the deletion of half of it. A flush ends a
+    /// batch, because a script may go on to the next version without a pause.
     batches: VecDeque<Moment>,
     /// When a user last gave a file or directory its name; `None` after a flush.
     arrived_ms: Option<u64>,
@@ -96,6 +97,7 @@ impl Vacancies {
         }
     }
 
+    /// When the last file arrived. A large series of deletions, and the review of a hold, wait for a pause after that.
     pub(super) fn arrived_ms(&self) -> Option<u64> {
         self.arrived_ms
     }
@@ -139,7 +141,8 @@ impl Vacancies {
         self.renamed.get(&vacancy.directory).map(|(from, _)| from)
     }
 
-    /// Whether a directory was deleted at this path within the window, or renamed away from it.
+    /// Whether a directory was deleted at this path within the window, or renamed away from it. A directory that is
+    /// renamed to it then completes a swap, and is not held for the files that it ignores.
     pub(super) fn was_left(&self, path: &RelPath, now_ms: u64) -> bool {
         let renamed = self.renamed.values().filter(|(from, _)| from == path).map(|(_, at)| at);
         self.deleted
@@ -154,7 +157,8 @@ impl Vacancies {
     ///
     /// That is the start of the first batch after the file was made, which may be before its deletion: some programs
     /// write the new files first. If the whole directory was deleted or renamed away earlier than that, all that came
-    /// to its path since is new. Batches that began before `from_ms` do not count.
+    /// to its path since is new, whatever `from_ms` is: it cannot have been among the files that were there. Batches
+    /// that began before `from_ms` do not count.
     ///
     /// The caller passes the start of a series of deletions that still goes on: files from before it may be the next to
     /// go. A batch up to `file.index` may be the one that brought the file, whose companions are no replacements.
@@ -167,7 +171,7 @@ impl Vacancies {
         moments.map(|moment| moment.index).min().unwrap_or(Index::MAX)
     }
 
-    /// The directories that were deleted since a time.
+    /// The directories that were deleted since a time. The rejection of a hold restores them.
     pub(super) fn deleted_since(&self, from_ms: u64) -> impl Iterator<Item = &RelPath> {
         self.deleted
             .iter()

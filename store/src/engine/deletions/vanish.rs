@@ -1,9 +1,11 @@
 //! Files that left their place: moved, exchanged or deleted.
 //!
-//! Such a file is *missing* for half a second, in which it may be found elsewhere. Then it counts as deleted, and
-//! `weigh.rs` decides about the deletion. Without that wait, a swap of names would reach the other hosts as a deletion
-//! and a new file. A row without a base is unknown to the log and is just dropped, unless its creation is in flight:
-//! the log may still commit that, and then needs the deletion too.
+//! A file whose name another one has taken is *missing* for half a second, in which it may be found elsewhere. So is
+//! one that awaits a successor. Then it counts as deleted, and `weigh.rs` decides about the deletion. Without that
+//! wait, a swap of names would reach the other hosts as a deletion and a new file. A deletion that the watcher reports
+//! goes to `weigh.rs` at once; its inode can still turn up until that decides. A row without a base is unknown to the
+//! log and is just dropped, unless its creation is in flight: the log may still commit that, and then needs the
+//! deletion too.
 
 use pickbox_fs::Found;
 use pickbox_types::content_id::INLINE_BYTES_MAX;
@@ -37,7 +39,7 @@ impl Engine {
         }
         // The sighting may be older than a file that was placed there since. A check that fails does not rule that out.
         // Nor may it delete the file on all hosts, so the watcher looks again. A row without `seen` counts as deleted
-        // already, and has nothing to lose.
+        // already, and has nothing to lose; `vanished` only compares it and the rows below it with the log again.
         match self.look(parent, name) {
             // The row is right as it is: it shows the file that is there, or a deleted one that is kept on purpose.
             Found::Present(_)
@@ -74,7 +76,8 @@ impl Engine {
 
     /// Lets a symlink or a large file that was deleted alone wait for a successor, and returns whether it is one. After
     /// `rm current; ln -s NEW current`, or `rm data; mv NEW data`, the successor may take long to arrive elsewhere, and
-    /// the name must not be missing there until then.
+    /// the name must not be missing there until then. A successor that appears during the short wait becomes the file's
+    /// next version, so no deletion is sent at all.
     pub(in crate::engine) fn awaits_successor(
         &mut self,
         parent: LocalId,
@@ -136,7 +139,8 @@ impl Engine {
         let Some(row) = self.row(id)? else { return Ok(()) };
         let is_at_its_name = self.row_at(row.parent, &row.name)?.is_some_and(|(at, _)| at == id);
         match self.lost_on_the_way(row.parent)? {
-            // No other file has taken its name, so only a look can tell whether it is there.
+            // No other file has taken its name, so only a look can tell whether it is there. If it is gone, the watcher
+            // reports that, and `gone_at` takes it as deleted.
             None if is_at_its_name => return self.look_again(id),
             // If that directory turns up elsewhere, this file has only moved with it, and must not have been deleted.
             Some(lost) if self.pending.is_missing(lost) => {
@@ -210,6 +214,7 @@ impl Engine {
         // A file has rows below it if it has just replaced a directory.
         self.children_vanish(id)?;
         self.pending.end_missing(id);
+        // The bytes that were read for a proposal are not needed any more.
         self.outbound.data.remove(id);
         if row.base.is_none() && !self.pending.is_in_flight(id) {
             return self.set_row(id, None);

@@ -78,6 +78,7 @@ impl Engine {
     fn decide_series(&mut self, fresh: Vec<Deletion>, series: &EndedSeries) -> Result<(), Fatal> {
         let end = series.end;
         let fresh = self.without_git(fresh, &series.survey)?;
+        // The series ends here, and what was cached for it is dropped.
         self.deletions.held.decided();
         let size = self.folder_size();
         let rule = self.deletions.held.rule;
@@ -85,17 +86,20 @@ impl Engine {
         let lost: BTreeSet<_> = losses.iter().map(|(file, _)| *file).collect();
         self.deletions.held.breaker.count(size, losses);
         // There are two reasons for a hold: the bytes fit no history, or the files are too many. Each gives an id above
-        // those of the files that existed when the mass deletion began.
+        // those of the files that existed when the mass deletion began. The deletions of newer files pass. If both
+        // reasons apply, the higher id counts, so that the files of both are held.
         let too_large = self.exceeding_room(&fresh, size.newest)?;
         let mut replaced = Vec::new();
         // The search for new files that replace deleted ones reads directories, so it is made only if a hold threatens.
+        // If the series is `Overdue`, and so still goes on, files from before it replace nothing: they may be the next
+        // to go.
         if too_large.is_some() || self.deletions.held.breaker.mass(rule).is_some() {
             replaced = self.take_replaced(end)?;
         }
         let Some(newest) = too_large.max(self.deletions.held.breaker.mass(rule)) else {
             self.note_fates(&fresh, |_| Fate::Passed);
-            // Files that have a copy were not counted. They are remembered, so that the rejection of a later hold
-            // restores them too.
+            // Files whose content a remaining file has were not counted. They are remembered, so that the rejection of
+            // a later hold restores them too.
             for deletion in fresh {
                 // Losses are remembered by the breaker, and directories when they vanish.
                 if deletion.kind != DeletedKind::Directory && !lost.contains(&deletion.file) {
@@ -113,13 +117,21 @@ impl Engine {
         // are held as overwrites.
         let offset: &[Loss] = if too_large.is_some() { &[] } else { &replaced };
         let overwritten: &[Loss] = if too_large.is_some() { &replaced } else { &[] };
+        // Unrelated deletions pass, so that a held cache does not keep a site's maintenance flag on the other hosts:
+        // those of newer files, of directories whose files were all replaced (`offset`), and a few from directories
+        // that stay intact. The last kind passes only once the series is complete.
         let mut passing = self.bystanders(&fresh, offset, newest, end)?;
+        // So do those of a service that has lost little and keeps its other files. Its standbys must not fall behind
+        // for an accident elsewhere.
         let spared = self.spared_services(&fresh, newest)?;
         passing.extend(self.deletions_in(&spared, &fresh)?);
         if let Some(number) = self.hold_all_but(&fresh, passing, overwritten)? {
-            // Some deletions of this accident were committed before the hold. A rejection has to restore them too.
+            // Some deletions of this accident were committed before the hold. A rejection has to restore them too. It
+            // must not restore files into the `spared` services, which have gone on without them.
             self.note_escaped(number, newest, &spared)?;
             if too_large.is_some() {
+                // No review ends such a hold, since new files do not bring the bytes back. And the rest of its series
+                // joins it.
                 self.deletions.held.note_lack_of_room(number, newest);
             }
         }
@@ -141,6 +153,8 @@ impl Engine {
         let waiting = self.pending.weighing_count();
         let now_ms = self.clock.now_ms;
         let held = &self.deletions.held;
+        // With the rule off, no deletion waits for its series. A hold for lack of room is still possible, but may then
+        // get only a part of `rm -r`. The same goes for the small folder below.
         let HoldRule::Above { files, .. } = held.rule else { return Ok(Some(SeriesEnd::Complete)) };
         // The files that were lost lately are added, since they may have left the log already, and still count towards
         // a hold.
@@ -153,7 +167,8 @@ impl Engine {
         // A series that could be held also waits while new files arrive, since they may replace the deleted ones.
         let arrived_ms = if is_large { self.deletions.vacancies.arrived_ms() } else { None };
         let Some(end) = held.series.end(waiting, arrived_ms, now_ms) else { return Ok(None) };
-        // The rest waits for git. A single deletion is not worth that, and leaves at once.
+        // The rest is about git work trees, if the folder has any. Only a large series waits for git or has the indexes
+        // read again; `waiting == 1` saves a single deletion the search for its work tree.
         if self.deletions.repositories.is_empty() || waiting == 1 {
             return Ok(Some(end));
         }
@@ -186,8 +201,10 @@ impl Engine {
         let kept = self.kept_by_git_among(&deletions, survey)?;
         for id in &kept {
             self.pending.approve_deletion(*id);
-            // The brake on overwrites would count their bytes. An approval in the row exempts them, also after a
-            // restart. Without the brake nothing would hold them, and writing each row is saved.
+            // The brake on overwrites counts the bytes of deleted files too, since they need the same room in the
+            // histories, and could hold these. An approval in the row exempts them, also after a restart. Without the
+            // brake (by a setting, at an old level, or in a cluster of one) nothing would hold them, and writing each
+            // row is saved.
             if let Some(row) = self.row(*id)?
                 && self.has_brake()
             {
@@ -218,13 +235,15 @@ impl Engine {
                 above.extend(self.row(id)?.map(|row| row.parent));
             }
         }
-        // A new hold takes back the deletions that merely passed the check. These are approved, so that they stay out.
+        // A new hold takes deletions that merely passed the check back out of the outbox, as the start of the same
+        // accident. These are approved, so that they stay out.
         for id in &passing {
             self.pending.approve_deletion(*id);
         }
         let held_rows = held.iter().copied().collect();
         let overwritten = overwritten.iter().map(|loss| loss.deletion.row).collect();
         let number = if held.is_empty() { None } else { Some(self.hold(held, &overwritten)?) };
+        // Unlike `Passed`, `Beside` counts towards the limit on what may pass during a mass deletion.
         self.note_fates(fresh, |id| match number {
             Some(number) if !passing.contains(&id) => Fate::Held(number),
             _ => Fate::Beside,
@@ -264,11 +283,14 @@ impl Engine {
     /// When deletions or holds have to be weighed without an event.
     pub(in crate::engine) fn guard_deadline(&self) -> Option<u64> {
         let review_ms = self.deletions.reviews.due_ms(self.deletions.vacancies.arrived_ms());
+        // The restores that follow a rejection are polled. `rejections.deadline` below is when its client is answered
+        // at the latest. The end of a series needs no deadline here: `Pending` asks for ticks while deletions wait.
         let restore_ms = self.next_tick(self.deletions.rejections.has_to_send());
         let ended = self.deletions.ended_series.as_ref();
         let is_surveying = self.deletions.reviews.is_busy()
             || ended.is_some_and(|series| !series.survey.is_complete());
-        // Nothing is weighed while the disk is full, so a deadline for a survey would only make the loop spin.
+        // While the disk is full, a pass does not reach the surveys, so a deadline for one would only make the loop
+        // spin. During other halts it does, and drops them. The work on holds goes on under every halt.
         let has_slices = self.has_work_on_holds() || (is_surveying && !self.is_stalled());
         let slice_ms = has_slices.then_some(self.clock.now_ms);
         [review_ms, restore_ms, slice_ms, self.deletions.rejections.deadline()]

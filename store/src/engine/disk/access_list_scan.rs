@@ -24,7 +24,8 @@ pub(in crate::engine) enum ScanReason {
     FirstRead,
     /// Version 0.2.0 read the lists, and recorded those that are too long for the log as absent.
     LongLists,
-    /// The lists were read before [`Level::RULES`], without the rights that their masks hide.
+    /// The lists were read before [`Level::RULES`], when the log had only those rights of the owning group that a
+    /// list's mask allows.
     Masks,
 }
 
@@ -62,7 +63,8 @@ impl AccessListScan {
     }
 
     /// The scan after the level has risen to [`Level::RULES`]. One that is under way begins anew, since its rows so far
-    /// lack the masks. It keeps its reason, because a first scan protects unread lists from removal.
+    /// lack the masks. It keeps its reason. Only under `FirstRead` does placing a version without lists leave those on
+    /// the disk alone; under `Masks` it would remove lists that the log has not got yet.
     pub(super) fn for_masks(self) -> Self {
         Self::Due(self.reason().unwrap_or(ScanReason::Masks))
     }

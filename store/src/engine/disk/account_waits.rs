@@ -35,7 +35,8 @@ impl UnnamedRows {
         self.0.entry(unknown.query.clone()).or_insert((unknown, BTreeSet::new())).1.insert(id);
     }
 
-    /// Repeats the look-ups that are due, and removes the rows whose look-up has an answer.
+    /// Removes the rows whose look-up has an answer. `look_up` caches a failure, and asks the name service again only
+    /// after a pause.
     pub(super) fn take_answered(&mut self, accounts: &mut Accounts) -> Vec<LocalId> {
         let answered = self.0.extract_if(.., |query, (last, _)| {
             match accounts.look_up(query) {

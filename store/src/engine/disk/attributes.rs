@@ -27,8 +27,9 @@ impl Engine {
         id: FileId,
         record: &Record,
     ) -> Result<Properties, AccountUnknown> {
-        // A renamed account keeps its access to the next version of its file. The numbers hold only for this file, so
-        // they are cleared again even after an error.
+        // `kept` has the numbers that the file has on this disk for accounts that have lost their names here. They
+        // override the look-up, or a renamed account would lose its access with the next version. They hold only for
+        // this file, so they are cleared again even after an error.
         let kept = self.kept_numbers(id, record)?;
         self.disk.owners.accounts.keep(kept);
         let properties = self.properties(&record.attributes);
@@ -44,15 +45,21 @@ impl Engine {
         let Attributes { mode, mtime, owner, xattrs } = attributes;
         let lists = self.lists_here(xattrs)?;
         // If a list restricts a group that this host lacks, its members would get the rights of others, so those are
-        // reduced. Lists that stay as they are need no such care.
+        // reduced. `lists` is `None` if the disk keeps its own: the log has no lists at this level, or the version has
+        // none and this disk's are not read yet. The log then has no list that could restrict anybody.
         let mode =
             if lists.is_some() { self.disk.owners.accounts.mode(*mode, xattrs) } else { *mode };
         let (mode, owner) = match owner {
-            // This daemon sets no owners, so the rights of the log's group must not go to the daemon's group.
+            // This daemon sets no owners, so the file may get another group than the log's. That group's rights are
+            // then cut down to those of others, or they would go to different people.
             Some(owner) if self.disk.owners.rule == OwnerRule::Own => {
                 (self.mode_without_owner(mode, owner)?, None)
             }
+            // If this host lacks the account, the file may get its number from the log. `lend_ids` notes that as a
+            // loan, so that an account which takes the number later does not gain the file.
             Some(owner) => (mode, Some(self.lend_ids(owner)?)),
+            // The log names no group to compare with. A node that sends no owners has cut down the rights of a foreign
+            // group before sending (`group_rights`).
             None => (mode, None),
         };
         Ok(Properties { mode, mtime: *mtime, owner, lists })

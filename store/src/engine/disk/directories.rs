@@ -16,6 +16,7 @@ const DIRS_MAX: usize = 256;
 impl Engine {
     /// The open directory of a row. If a user moves it, the handle still leads to it.
     pub(in crate::engine) fn dir(&mut self, id: LocalId) -> Result<Arc<Dir>, FolderError> {
+        // The inode needs no new test: the handle is dropped when its row is deleted or gets another inode.
         if let Some(dir) = self.disk.dirs.get(&id) {
             return Ok(dir.clone());
         }
@@ -49,9 +50,11 @@ impl Engine {
             return self.disk.quarantine.reopen();
         }
         let absent = || FolderError::Absent(RelPath::root());
+        // `FolderError` cannot carry a failure of the index, so that reads as absent too.
         let path = self.path_of_row(id).map_err(|_| absent())?;
         let dir = match &path {
             Some(path) => self.disk.folder.dir(path)?,
+            // The row is outside the folder: in quarantine, or below a directory there.
             None => self.open_away(id)?,
         };
         // A user may have put another directory at this path, which the watcher has not reported yet. Files must not be
@@ -68,7 +71,7 @@ impl Engine {
     }
 
     /// Opens a directory that waits in quarantine until its name is free, or one below it. Files are placed there
-    /// meanwhile, because the name may become free only when they are.
+    /// meanwhile: the entry that has its name may have to move into it first, and the two would wait for each other.
     fn open_away(&self, id: LocalId) -> Result<Dir, FolderError> {
         let absent = || FolderError::Absent(RelPath::root());
         let mut names = Vec::new();

@@ -94,7 +94,8 @@ pub(in crate::engine) struct DirectoryNotes {
     sent: BTreeSet<LocalId>,
     /// The replicated times that directories have shown, each with its last step; the latest first.
     shown: BTreeMap<LocalId, VecDeque<Time>>,
-    /// When the former run stopped, if it left all directories with the log's time.
+    /// When the former run stopped, if it left all directories with the log's time. The first walk then takes a newer
+    /// time from after the stop for a user's. Without it, the walk sets the log's time everywhere.
     pub(super) settled_at: Option<Time>,
 }
 
@@ -121,7 +122,8 @@ impl DirectoryNotes {
     }
 
     /// The time to give a directory for `agreed`, which counts as shown from now on. With the same names as before it
-    /// gets its former time back, and otherwise the next step. `None` if the steps are used up.
+    /// gets its former time back, and otherwise the next step. `None` if the steps are used up: the directory then
+    /// keeps the time that the kernel gave it.
     pub(super) fn next_time(
         &mut self,
         id: LocalId,
@@ -219,6 +221,7 @@ impl DirectoryNotes {
         // A time that stands for the log's is never sent: each host would add its step and send it back.
         let sends = !stands_for(disk, agreed) && (edit == Edit::Entries || !is_explained);
         if sends {
+            // This becomes the log's time, and the directory has shown it. It must not come back with other names.
             self.shows(id, disk, disk);
             self.sent.insert(id);
         }
@@ -237,6 +240,7 @@ impl DirectoryNotes {
     /// Queues the times of a proposal that has failed again.
     pub(in crate::engine) fn send_again(&mut self, now_ms: u64) {
         for id in std::mem::take(&mut self.sent) {
+            // The time was judged a user's already. As `Touched`, it could now pass for the daemon's own, and be lost.
             self.edit(id, Edit::Entries, now_ms);
         }
     }

@@ -70,7 +70,8 @@ impl Engine {
 
     /// Notes that the daemon is about to remove an entry from its directory `dir`.
     pub(in crate::engine) fn directory_loses_entry(&mut self, entry: &Placed, dir: &Dir) {
-        // A deleted directory stays only for ignored files, so only with ignore rules is its former time needed.
+        // A deleted directory stays only for ignored files, so only with ignore rules is its former time needed. `seen`
+        // tells the age of the entry, by which `restore_former_time` checks that time.
         if let Some(seen) = &entry.seen
             && !self.sightings.ignoring.is_empty()
         {
@@ -89,6 +90,8 @@ impl Engine {
             for entry in dir.list()?.take(LEFT_ENTRIES_MAX) {
                 left.extend(dir.look(&entry?.name).known()?);
             }
+            // The noted time may be that of the deletion itself. So if it is newer than all entries, the removed ones
+            // and those that are left, the time of the newest entry is set instead.
             dir.set_own_mtime(former.with(left.into_iter()))
         });
         if let Err(error) = restored {
@@ -112,6 +115,7 @@ impl Engine {
             shown = Some(stat.mtime);
         }
         let folder = &self.disk.folder;
+        // The time of day opens the span of this pass's writes. A time within it counts as the daemon's.
         self.disk.times.write(id, write, shown, self.clock.now_ms, || wall_time(folder));
     }
 
@@ -127,6 +131,8 @@ impl Engine {
         let former = self.tables()?.shared(id)?;
         let kind = |row: &Placed| row.seen.as_ref().map(|seen| seen.stat.kind);
         match &former {
+            // The listing stays the same, so the directory may show its former time again. A listing has the kind of
+            // each entry too, so another kind counts like another name.
             Some(was)
                 if (was.parent, &was.name, kind(was)) == (row.parent, &row.name, kind(row)) =>
             {
@@ -164,6 +170,7 @@ impl Engine {
         stat: &Stat,
         hint: Hint,
     ) -> Result<(), Fatal> {
+        // `has` asks for either hint. inotify reports a call that sets only the modification time as a write.
         let is_event = hint.has(Hint::ATTRIBUTES.with(Hint::WROTE));
         // Only an event that may have set the time, or a walk, tells something. Changes of entries are noted elsewhere.
         let is_telling = is_event || hint.has(Hint::SCANNED);
@@ -194,21 +201,21 @@ impl Engine {
             && stat.mtime > agreed
             && let Some(stop) = times.settled_at
         {
-            // The last run left all directories with the log's time, so a change since its stop is a user's. A change
-            // of entries sets both times alike, and the walk finds it by itself. If it does not, the entries are
-            // ignored ones, whose time is not sent. So with ignore rules, only a time that was set counts.
-            // A newer time from before the stop was left on purpose, as that of an ignored file, and is not sent now
-            // either.
+            // The last run left all directories with the log's time, so a newer time since its stop is a user's. An
+            // older one is undone below even if a user set it, which is a documented limit. A change of entries sets
+            // both times alike, and the walk finds it by itself. If it does not, the entries are ignored ones, whose
+            // time is not sent. So with ignore rules, only a time that was set counts. A newer time from before the
+            // stop was left on purpose, as that of an ignored file, and is not sent now either.
             if stat.ctime >= stop && (!has_rules || stat.mtime != stat.ctime) {
                 times.edit(id, Edit::Touched, now_ms);
             }
         } else if is_first_walk || stat.mtime < agreed {
             // After a kill, a newer time may be that of an arriving file, which must not spread. An older one is simply
-            // behind. Both get the log's time. Which steps the killed run has shown is unknown, so some are skipped. A
-            // folder that is being adopted had no such run.
-            // Only a newer time shows that a write was cut short. A later walk leaves newer times alone: they come from
-            // ignored files or from changes that are yet to be reported.
+            // behind. Both get the log's time. A later walk leaves newer times alone: they come from ignored files or
+            // from changes that are yet to be reported.
             if stat.mtime > agreed && self.lifecycle.adoption.is_none() {
+                // A newer time shows that the killed run was writing here. Which steps it had shown is unknown, so some
+                // are skipped, or one could come back with other names. A folder that is being adopted had no such run.
                 times.shows(id, presumably_shown(agreed, stat.ctime), agreed);
             }
             times.doubt(id, now_ms);
@@ -225,10 +232,11 @@ impl Engine {
         for (file, former) in timed {
             if let Some(id) = self.row_of(*file)?
                 // A time that this node has sent is on its disk already. `is_sent` alone would also skip another host's
-                // entry that comes while this node's time is in flight, and `is_own` alone a time that was not sent
-                // from this directory's note. The directory would then keep its former time.
+                // entry that comes while this node's time is in flight, and `is_own` alone a time that a client has set
+                // through this node. The directory would then keep its former time.
                 && !(is_own && self.disk.times.is_sent(id))
             {
+                // By `former`, the log's old time on the disk is replaced even if it is newer than the log's new one.
                 self.disk.times.changed_in_log(id, *former, self.clock.now_ms);
             }
         }
@@ -274,6 +282,8 @@ impl Engine {
                 }
             };
             let agreed = self.directory_record(id)?.map(|record| record.attributes.mtime);
+            // A time that stands for the log's is not sent. After a mere `Touched`, neither is one that the daemon's
+            // own writes or the log's former time explain. Either would go back and forth between the hosts.
             if self.disk.times.sends(id, edit, stat.mtime, agreed.unwrap_or_default()) {
                 return Ok(Some((id, stat.mtime)));
             }
@@ -312,6 +322,7 @@ impl Engine {
             if !is_due || !self.may_set_directory_times() {
                 break;
             }
+            // `take` queues a directory again while a user's time of it is not committed, or that would be overwritten.
             let Some((id, note)) = self.disk.times.take(self.clock.now_ms) else { continue };
             let Some(record) = self.directory_record(id)? else { continue };
             let agreed = record.attributes.mtime;
@@ -343,13 +354,14 @@ impl Engine {
         set_ms.into_iter().chain(send_ms).min()
     }
 
-    /// Sets all times before the node stops, so that the next run can take any other time for a user's.
+    /// Sets all times before the node stops, so that the next run can take a newer time for a user's.
     pub(in crate::engine) fn settle_directory_times(&mut self) -> Result<(), Fatal> {
         self.set_directory_times(u64::MAX, usize::MAX)?;
         // That holds only if the first walk has seen all directories, and none is left with the daemon's time.
         // Otherwise the next run would send the time of an arrival as a user's. Below `Level::RULES` no time was set at
         // all.
         if self.index.level() >= Level::RULES && self.has_scanned() && self.disk.times.len() == 0 {
+            // File times are coarse, so a user's change just after the stop could otherwise look older than it.
             let secs = wall_time(&self.disk.folder).secs.saturating_sub(COARSE_SECS);
             self.set_meta(SETTLED_ROW, &secs.to_le_bytes())?;
         }
@@ -359,7 +371,7 @@ impl Engine {
     /// Reads what [`Self::settle_directory_times`] stored.
     pub(in crate::engine) fn load_directory_times(&mut self) -> Result<(), Fatal> {
         let Some(row) = self.meta(SETTLED_ROW)? else { return Ok(()) };
-        // The row of 0.3.0 has no time.
+        // The row of 0.3.0 has no time. With 0, every change counts as later than the stop.
         let secs = row.try_into().map_or(0, i64::from_le_bytes);
         self.disk.times.settled_at = Some(Time { secs, nanos: 0 });
         // If this run is killed, the next one must not rely on it.

@@ -160,6 +160,7 @@ pub(in crate::engine) fn check(
     let ours = owner.mark();
     let stat = folder.identity();
     let row = meta_of(index, ROOT_ROW)?;
+    // Only this function writes the row, so it is expected to decode. One that does not counts as a first start.
     let known: Option<RootIdentity> = row.and_then(|bytes| postcard::from_bytes(&bytes).ok());
     let found = folder.root().mark().map_err(|error| Fatal::MarkUnreadable(error.errno()))?;
     let is_marked = found.as_ref() == Some(&ours);
@@ -167,6 +168,8 @@ pub(in crate::engine) fn check(
     let standing = match (judge(known, &mark, stat), options.folder) {
         // A new index has no rows and no stamp that the folder could be older than.
         (Ok(()), _) if known.is_none() => Standing::First,
+        // The index is newer than the folder's file system. A snapshot that takes both back passes: its rows fit its
+        // files.
         (Ok(()), _) if stamp::has_gone_back(index, state)? => {
             log::warn!(
                 "event=folder_went_back action=\"the folder is brought up to date from the other hosts\""
@@ -192,6 +195,8 @@ pub(in crate::engine) fn check(
             // state directory, the flag is the operator's present choice.
             let rule = match options.existing_files {
                 ExistingFilesPolicy::Discard if !owner.former => ExistingFilesPolicy::Discard,
+                // `Ask` is skipped too: these are the node's own files, and no stranger's that an operator has to
+                // judge.
                 _ => ExistingFilesPolicy::Merge,
             };
             adoption::note(index, Claim::Former, rule, wall_time(folder))?;
@@ -204,9 +209,12 @@ pub(in crate::engine) fn check(
             forget_placed(index)?;
             // Without `known`, only the mark of another cluster leads here, so this log has placed none of these files.
             let claim = if known.is_some() { Claim::Former } else { Claim::ExistingFiles };
+            // The operator's policy is for a join, and this node is a member already. A `--discard-local` that is left
+            // from then would move its unsent edits out of the folder.
             adoption::note(index, claim, ExistingFilesPolicy::Merge, wall_time(folder))?;
         }
-        // An adoption of an earlier run may still await the operator's choice, which this start may bring.
+        // An adoption of an earlier run may still await the operator's choice, which this start may bring. `Gone`
+        // cannot occur at a start.
         Standing::Known | Standing::Gone => adoption::decide(index, options.existing_files)?,
     }
     // `marked` must be false where the file system keeps no mark, or `judge` would refuse the folder at the next start.
@@ -237,7 +245,7 @@ fn is_marked_now(folder: &Folder, mark: &str) -> bool {
 /// Drops every row of the folder. Rows in quarantine stay, because the quarantine lies beside the folder.
 fn forget_placed(index: &IndexDb) -> Result<(), Fatal> {
     let mut tables = Tables::of(index)?;
-    // Rows without a name cannot be reached from the root.
+    // A nameless row is that of a file whose name another row has taken. It cannot be reached from the root.
     let mut found = tables.nameless(usize::MAX)?;
     let mut stack = found.clone();
     stack.push(LocalId::ROOT);
@@ -251,6 +259,7 @@ fn forget_placed(index: &IndexDb) -> Result<(), Fatal> {
             found.extend(page.into_iter().map(|(_, child)| child));
         }
     }
+    // Entries go before their directories. That is only tidy: the table does not check it.
     for id in found.into_iter().rev() {
         tables.put(id, None)?;
     }

@@ -13,7 +13,7 @@ use crate::engine::state::Engine;
 const AWAITED_ROW: &str = "folder_mode";
 /// How long files wait for an answer. Members of version 0.1.0 give none.
 const ANSWER_MS: u64 = 10_000;
-/// The rights of group and others to list and to search.
+/// The rights of group and others to list and to search. The right to write reveals no file, so it is left alone.
 const SEES: u16 = 0o055;
 
 impl Engine {
@@ -40,7 +40,8 @@ impl Engine {
         // Members are numbered in the order of their admission. Asking only older ones keeps two new nodes from waiting
         // for each other.
         let older: Vec<_> = self.peers().into_iter().filter(|peer| *peer < self.me).collect();
-        // The time limit begins only when files could be placed, so that a long start does not use it up.
+        // The time limit begins only when the log is replayed (`is_live`) and files could be placed, so that a long
+        // start does not use it up. Before that, `older` may also be empty only because the members are not known yet.
         if self.is_live() {
             let until_ms = until_ms.unwrap_or(self.clock.now_ms + ANSWER_MS);
             // Nobody could answer, so waiting would only delay the files.
@@ -54,6 +55,7 @@ impl Engine {
             }
             self.disk.mode = FolderMode::Awaited { until_ms: Some(until_ms) };
         }
+        // The 0 is the number that the answer repeats. Any answer will do, so they need not be told apart.
         older.into_iter().try_for_each(|peer| self.ask_peer(peer, 0, PeerRequest::FolderMode))
     }
 
@@ -76,6 +78,8 @@ impl Engine {
         if closed != own {
             match root.set_own_mode(closed) {
                 Ok(_) => log::info!("event=folder_closed from={own:o} to={closed:o}"),
+                // The daemon may not own the folder. The files are placed all the same, and only this warning tells the
+                // admin that the folder is more open than the others.
                 Err(error) => log::warn!("event=folder_not_closed to={closed:o} error=\"{error}\""),
             }
         }

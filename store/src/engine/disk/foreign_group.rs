@@ -27,9 +27,10 @@ impl Engine {
     ) -> Option<u16> {
         let rights = listed.unwrap_or(stat.mode >> 3 & RIGHTS);
         let others = stat.mode & RIGHTS;
-        // Rights that the log has already are not taken back, or an upgrade would lock out a team.
-        // That holds only while group and mode are as they were, and the row has just these rights. After a `chgrp` or
-        // `chmod` they are a new grant, and a row whose rights were reduced must not get them back by a second look.
+        // Rights that the log has already, as from a version that did not reduce them, are not taken back. Otherwise an
+        // upgrade would send a `chmod` that locks the group out on all hosts. That holds only while group and mode are
+        // as they were, and the row has just these rights. After a `chgrp` or `chmod` they are a new grant, and a row
+        // whose rights were reduced must not get them back by a second look.
         let is_agreed = |known: &Seen| {
             (known.stat.gid, known.stat.mode) == (stat.gid, stat.mode)
                 && known.attributes().mode >> 3 & RIGHTS == rights
@@ -53,15 +54,17 @@ impl Engine {
     }
 
     /// The mode to set for a file to which another node gave this owner, although this node cannot set it. The group
-    /// keeps rights beyond everybody's only if the file gets that very group here.
+    /// keeps rights beyond everybody's only if it is the daemon's own group, or the one that the top of the folder
+    /// passes on. The file's own directory is not known here.
     pub(super) fn mode_without_owner(
         &mut self,
         mode: u16,
         owner: &Owner,
     ) -> Result<u16, AccountUnknown> {
         let closed = with_group(mode, mode >> 3 & mode);
-        // The group of root is that of the other daemon, and this daemon's group stands for it.
-        // If `closed` takes nothing away, the group does not matter, and the file need not wait for a look-up.
+        // A daemon that sends owners normally runs as root. So group 0 is that daemon's own, and this daemon's group
+        // stands for it. If `closed` takes nothing away, the group does not matter, and the file need not wait for a
+        // look-up.
         if closed == mode || owner.group.id() == 0 {
             return Ok(mode);
         }
@@ -70,7 +73,8 @@ impl Engine {
         Ok(if gid != 0 && self.gives_group(self.disk.folder.root(), gid) { mode } else { closed })
     }
 
-    /// Whether files that this daemon places in a directory may get this group. Staging has the daemon's own group.
+    /// Whether files that this daemon places in a directory may get this group. The daemon's own group, which staging
+    /// has, counts in every directory, also in a set-group-ID one.
     fn gives_group(&self, dir: &Dir, gid: u32) -> bool {
         self.disk.staging.stat_self().is_ok_and(|own| own.gid == gid)
             || dir.stat_self().is_ok_and(|dir| dir.mode & SET_GROUP_ID != 0 && dir.gid == gid)

@@ -3,8 +3,9 @@
 //! A deleted directory that stays for its ignored files gets that time back. Otherwise the remains of an old release would look like the
 //! newest, and `ls -t` would prune a real one.
 //!
-//! That time may already be one of the deletion: it is replicated while the deletions are held, and a restart forgets the
-//! earlier one. So a directory is not left much newer than its newest entry.
+//! That time may already be the moment of the deletion. The deleting host sends the directory's new time even while its
+//! deletions are held for approval, so it can arrive before them. And a restart amid the removals forgets the time from
+//! before them. So a directory is not left much newer than its newest entry.
 
 use std::collections::BTreeMap;
 
@@ -32,6 +33,8 @@ impl FormerTime {
     /// The time for the directory, in which these entries are left. A former time that no entry explains is taken for
     /// that of the deletion, and replaced by the newest entry's.
     pub(super) fn with(&self, left: impl Iterator<Item = Stat>) -> Time {
+        // Only the making of an entry moves the directory's time. By its change time, an ignored file that is still
+        // being written would make the directory look new.
         let newest = left.map(|entry| born(&entry)).fold(self.newest_entry, Time::max);
         if self.time.secs > newest.secs.saturating_add(TOLERANCE_SECS) { newest } else { self.time }
     }

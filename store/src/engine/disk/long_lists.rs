@@ -28,16 +28,19 @@ pub(in crate::engine) fn with_long_lists(
     wanted: &Properties,
 ) -> Result<Option<Properties>, FolderError> {
     // The lists of a file do not carry over to a directory or a symlink that replaces it, nor the other way round.
+    // `seen.body` is known, since nothing is placed over a file that is not read yet.
     let is_same_kind = matches!(
         (&seen.body, &record.body),
         (Some(Body::File { .. }), Body::File { .. }) | (Some(Body::Directory), Body::Directory)
     );
-    // Any list that is not too long is in the log, and keeping the disk's would undo other hosts' changes of it.
+    // Any list that is not too long is in the log, and keeping the disk's would undo other hosts' changes of it. A long
+    // one stays on purpose whatever `record` has, even another host's short list: this is its only copy.
     if !is_same_kind || !seen.xattrs.has_long_lists() {
         return Ok(None);
     }
     let (found, _) = dir.user_attributes(name, &seen.stat)?;
-    // The log has no rights for the owning group of such a file, so it keeps those that it has here.
+    // The log has no rights for the owning group of such a file, so it keeps those that it has here. With an access
+    // list the mode shows the mask, and `kept.group` has the group's rights. `None` means that the mode has them.
     let group = found.kept.group.unwrap_or(seen.stat.mode >> 3);
     let mode = with_group(record.attributes.mode, group);
     Ok(Some(Properties { mode, lists: Some(found.lists), ..wanted.clone() }))
@@ -81,7 +84,8 @@ impl Engine {
                         break;
                     }
                 }
-                // The lists were shortened, or the file is gone or ignored.
+                // The lists were shortened, or the file is gone or ignored. Each comparison of the row with the log
+                // notes it again if need be.
                 _ => self.forget_long_lists(id),
             }
         }

@@ -11,7 +11,8 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
-    /// Looks at a name in the directory of a row.
+    /// Looks at a name in the directory of a row. It is absent too if that directory has to be opened, and is gone from
+    /// its path or is another inode. Any other error of the disk is unknown.
     pub(in crate::engine) fn look(&mut self, parent: LocalId, name: &Name) -> Found {
         self.dir(parent).and_then(|dir| dir.stat(name)).into()
     }

@@ -95,7 +95,8 @@ pub(super) struct DiskState {
     /// The directories whose modification time has to be sent or set.
     pub(super) times: DirectoryNotes,
     former_times: FormerTimes,
-    /// The mark on the folder, if the file system keeps one.
+    /// The extended attribute with cluster and node by which a start recognises the folder, if the file system keeps
+    /// it. Each checkpoint sets it again if a tool has removed it.
     mark: Option<String>,
     pub(super) owners: Owners,
     /// The rows that wait for the name service.
@@ -104,7 +105,8 @@ pub(super) struct DiskState {
     long_lists: BTreeSet<LocalId>,
     /// How far the one-time scan for access lists is.
     pub(super) lists_read: AccessListScan,
-    /// The level for which `lists_read` holds.
+    /// The cluster's level, the version of the log's rules, for which `lists_read` holds. When it rises to
+    /// `Level::RULES`, the log stores more about lists, and the scan begins anew.
     lists_level: Level,
     mode: FolderMode,
 }
@@ -113,7 +115,8 @@ pub(super) struct DiskState {
 /// could read them who cannot on the other hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FolderMode {
-    /// Nothing is placed until a member answers, or until this time, which is set once files could be placed.
+    /// Nothing is placed until a member answers, or until this time, which is set once files could be placed. The older
+    /// members may be down or too old to answer, and without a limit the node would never place a file.
     Awaited {
         until_ms: Option<u64>,
     },
@@ -154,6 +157,7 @@ impl DiskState {
             long_lists: BTreeSet::new(),
             lists_read: AccessListScan::load(index)?,
             lists_level: index.level(),
+            // `load_folder_mode` sets `Awaited` later in the start, if the node is new.
             mode: FolderMode::Settled,
         })
     }

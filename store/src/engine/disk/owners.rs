@@ -80,7 +80,7 @@ impl Owners {
     pub(super) fn seen(&mut self, stat: Stat, body: Option<Body>, before: Option<&Seen>) -> Seen {
         let owner = match (self.rule, before) {
             // This daemon cannot give files away. Sending its own user would take them from their owners on other
-            // hosts.
+            // hosts. With `None`, owners are not compared, and the log keeps the one that it has.
             (OwnerRule::Own, _) => None,
             // Translating the numbers again would turn a change of this host's accounts into an edit. Only a
             // placeholder has to be looked up again.
@@ -90,6 +90,7 @@ impl Owners {
                 before.owner.clone()
             }
             (OwnerRule::Keep, _) => {
+                // Numbers without a name are described too, with an empty name.
                 self.accounts.describe(stat.ids()).unwrap_or_else(|_| Owner::unnamed(stat.ids()))
             }
         };
@@ -108,8 +109,9 @@ impl Owners {
         before: Option<&Seen>,
     ) -> Owner {
         let Some(Seen { stat, owner: Some(former), .. }) = before else { return described };
-        // Where the numbers of accounts cannot change, none stands in for another account.
-        // Other numbers are then always a user's `chown`, which the former words would hide.
+        // With `--owners numeric`, or a name service whose accounts never change, `may_change` is false. Other numbers
+        // are then always a user's `chown`. The loop below compares names, so it would hide a `chown` to the number
+        // that the former name has on this host.
         if described == *former || !self.accounts.may_change() {
             return described;
         }
@@ -117,7 +119,8 @@ impl Owners {
         for kind in AccountKind::ALL {
             let account = former.get(kind);
             if account.is_unnamed() {
-                // The former name was only a placeholder, which must not be kept.
+                // The former name was only a placeholder. This is no real edit, but `former` must not be returned: a
+                // row with a placeholder is never sent.
                 is_edit = true;
             } else if account.principal() != described.get(kind).principal() {
                 if self.stand_ins.is_same_owner(kind, account, stat.ids().get(kind), ids.get(kind))

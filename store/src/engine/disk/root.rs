@@ -24,6 +24,7 @@ impl Engine {
     /// restores a backup. Without it the next start refuses the folder.
     pub(in crate::engine) fn keep_mark(&self) {
         let root = self.disk.folder.root();
+        // There is none if the start could not set it, as on a file system without extended attributes.
         if let Some(mark) = self.disk.mark.as_deref()
             // While the folder is gone, the daemon changes nothing in it.
             && self.disk.standing != Standing::Gone

@@ -19,8 +19,9 @@ impl Engine {
     pub fn is_short_of_space(&mut self) -> bool {
         let free = self.room();
         // The disk also counts as full while it refuses the journal's notes, or the small contents that no longer fit
-        // into memory. Each call retries those writes.
-        // Free space does not show a quota. Going on then would pile up notes and contents in memory without bound.
+        // into memory. Each call retries those writes. `write_notes` succeeds only when no note is left, so
+        // `is_journal_written` is only defensive. Free space does not show a quota. Going on then would pile up notes
+        // and contents in memory without bound.
         let short = self.disk.space.is_too_little(free)
             || self.rows.write_notes().is_err()
             || !self.is_journal_written()
@@ -74,7 +75,8 @@ impl Engine {
     fn has_reserve(&mut self) -> bool {
         // During the replay it could send nothing anyway. No proposal leaves before its note is in the journal. At
         // their bound, the index's pages would go to the full disk, and a failed write ends the node. Contents that
-        // arrive are not placed now, so they would fill the memory.
+        // arrive are not placed now, so they would fill the memory. The log keeps them meanwhile, since a full disk
+        // gets no checkpoint.
         self.is_live()
             && self.rows.write_notes().is_ok()
             && !self.index.needs_disk()
@@ -132,6 +134,7 @@ impl Engine {
     }
 
     /// Refuses the writes of clients that are not proposed yet, since they would wait for as long as the disk is full.
+    /// Only a stalled node does so, not one on its reserve.
     pub(in crate::engine) fn refuse_writes_without_space(&mut self) {
         for write in self.outbound.api_writes.take_all() {
             self.end_write(write, Answer::NoSpace);

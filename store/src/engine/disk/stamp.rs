@@ -45,7 +45,9 @@ impl StampNote {
 
     /// Whether a directory with these stamps is from before this note.
     fn is_later_than(&self, directory: &Stat, found: &[Stamp]) -> bool {
-        // A higher number is normal: the last run may have ended before the index had its note.
+        // A higher number is normal: the last run may have ended before the index had its note. An equal one also
+        // passes a snapshot from after the last checkpoint, which is a documented limit. After a reboot, that is
+        // repaired like a power outage.
         if found.iter().any(|stamp| stamp.number >= self.stamp.number) {
             return false;
         }
@@ -102,8 +104,11 @@ fn advance(dir: &Dir, at_least: u64) -> Result<StampNote, FolderError> {
 /// of a cluster has lost the newer files with the disk, so its folder is what counts.
 pub(in crate::engine) fn has_gone_back(index: &IndexDb, state: &StateDir) -> Result<bool, Fatal> {
     let Some(note) = StampNote::load(index)? else { return Ok(false) };
+    // It has staging, from which files are renamed into the folder. So it is on the folder's mount, wherever the index
+    // is.
     let dir = state.work_dir()?;
-    // Adopting it would leave that member waiting for newer contents that no host has.
+    // A folder that went back is *adopted*: its rows are dropped, and old versions are replaced by the log's. The only
+    // member would then wait for newer contents that no host has.
     Ok(index.members().members.len() != 1
         && note.is_later_than(&dir.stat_self()?, &stamps_in(&dir)?))
 }
@@ -123,7 +128,8 @@ impl Engine {
     pub(in crate::engine) fn advance_stamp(&mut self) -> Result<(), Fatal> {
         let next =
             StampNote::load(&self.index)?.map_or(0, |note| note.stamp.number.saturating_add(1));
-        // The clock only keeps a new state from using the numbers of a former one again.
+        // The clock keeps a new state that finds no stamp from beginning at 0. A snapshot from the time of a former
+        // state could then have a higher number than the index, and would pass as current.
         let at_least = next.max(self.wall_now_ms());
         match self.disk.state.work_dir().and_then(|dir| advance(&dir, at_least)) {
             Ok(note) => {

@@ -84,7 +84,7 @@ impl StateDir {
     /// the place that the operator has chosen for them.
     ///
     /// # Errors
-    /// When no file can be renamed into the folder.
+    /// When a directory or a probe cannot be made, or the files of a former place cannot be moved.
     pub fn beside(
         mut self,
         (folder, path): (&Folder, &Path),
@@ -92,7 +92,7 @@ impl StateDir {
     ) -> Result<Self, FolderError> {
         self.near = match work {
             // A place from which no rename reaches the folder is useless even if the operator chose it: nothing could
-            // be placed.
+            // be placed. It is passed over without a warning.
             Some((work, path)) if reaches(&made(work.root(), "staging")?, folder.root())? => {
                 Some((work.root().reopen()?, path.to_owned()))
             }
@@ -108,6 +108,7 @@ impl StateDir {
         // An earlier run may have kept them in any of the places.
         let own = existing(folder.root(), OWN);
         let places = [Some(self.root.root()), own.as_ref(), work.map(|(work, _)| work.root())];
+        // `DISCARDED` is not brought along: the files that were moved aside stay at the path that was reported.
         for name in NEAR {
             let target = self.child(name)?;
             for former in places.iter().filter_map(|place| existing((*place)?, name)) {
@@ -131,7 +132,8 @@ impl StateDir {
         NEAR.into_iter().map(|name| self.child(name)).collect()
     }
 
-    /// Whether the history's directory was missing at this start, so that the old versions are gone.
+    /// Whether the history's directory was missing at this start, so that the old versions are gone. The start then
+    /// fetches them from the other nodes.
     pub(in crate::engine) fn has_new_history(&self) -> bool {
         self.has_new_history
     }
@@ -168,7 +170,8 @@ impl StateDir {
     /// # Errors
     /// When it cannot be read.
     pub fn history(&self) -> Result<HistoryStore, FolderError> {
-        // Only below `/etc` is the history apart from the other directories.
+        // Only below `/etc` is the history apart from the other directories. Old versions are copied to it then, and
+        // their originals wait in `near` until no program uses them.
         let apart = self.near.as_ref().filter(|(_, path)| !is_near(HISTORY, path));
         let near = apart.map(|(near, _)| near.reopen()).transpose()?;
         HistoryStore::open_with(self.child(HISTORY)?, near)
@@ -211,6 +214,7 @@ impl StateDir {
         let path = self.path.join(INDEX);
         let name = Name::new(INDEX).map_err(|_| FolderError::Absent(RelPath::root()))?;
         if let Some(stat) = self.root.root().look(&name).known()? {
+            // This compacts a file that is much larger than its rows, which is possible only while nobody reads it.
             IndexDb::shrink(&path, stat.size)?;
         }
         Ok(IndexDb::open(&path)?)
@@ -254,6 +258,7 @@ fn reaches(staging: &Dir, folder: &Dir) -> Result<bool, FolderError> {
     }
 }
 
+/// A directory that cannot be opened counts as missing, so its files are not brought to a new place.
 fn existing(parent: &Dir, name: &str) -> Option<Dir> {
     parent.open_dir(&Name::made(name.into())).ok()
 }
@@ -282,6 +287,7 @@ fn bring(from: &Dir, to: &Dir) -> Result<bool, FolderError> {
         let mode = stat.masked_mode();
         let mtime = stat.mtime;
         let owner = Some(stat.ids());
+        // A copy has no ACLs or extended attributes, and a symlink keeps only its target.
         let properties = Properties { mode, mtime, owner, lists: None };
         match stat.kind {
             Kind::Directory => {
@@ -299,7 +305,8 @@ fn bring(from: &Dir, to: &Dir) -> Result<bool, FolderError> {
                 or_there(to.symlink(&name, &target))?;
             }
             Kind::File => {
-                // The copy gets its name only when it is complete, so a file of that name needs no replacing.
+                // The copy gets its name only when it is complete. So a file of that name is taken for the copy that an
+                // interrupted call has made, without a comparison.
                 let part = Name::made("t.brought".into());
                 or_absent(to.unlink(&part))?;
                 copy(from, &name, to, &part)?;

@@ -26,6 +26,7 @@ pub(in crate::engine) enum Moved {
 /// if it is not the directory of the row, or is a directory in place of its file. One file in place of another is an
 /// edit and stays.
 pub(in crate::engine) fn verify_rename(to: &Dir, now: &Name, from: &Dir, row: &Placed) -> Moved {
+    // A row without a file has no inode to compare with. The next look at the new name finds what was moved.
     let Some(seen) = &row.seen else { return Moved::Expected };
     let stat = match to.look(now) {
         Found::Present(stat) => stat,

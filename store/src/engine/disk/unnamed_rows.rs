@@ -39,7 +39,8 @@ impl Engine {
         };
         // The row may be in the outbox from an earlier change, and must not leave with the placeholder.
         self.pending.unqueue(id);
-        // The watcher does not look into the quarantine, so a row there would wait for ever.
+        // The watcher does not look into the quarantine, so a row there would wait for ever. It is not swept meanwhile,
+        // because `settle` stops at a row for which this returns true.
         if row.parent != LocalId::QUARANTINE {
             self.await_look(id, row, at_ms)?;
         }
@@ -52,6 +53,8 @@ impl Engine {
         if seen.lacks_owner_names() {
             let owners = &mut self.disk.owners;
             let ids = seen.stat.ids();
+            // `with_former_words` keeps a user or group that the row had a name for. Its number may only stand in for a
+            // missing account, which would be sent as root or as a bare number.
             named.owner = owners
                 .accounts
                 .describe(ids)?
@@ -67,7 +70,8 @@ impl Engine {
             return Ok(named);
         };
         // Reading turns a failed look-up into a placeholder. These two calls tell which look-up to wait for: of a
-        // number on the disk, or of a name in the row.
+        // number on the disk, or of a name in the row. The second is needed to tell an entry that a user has removed
+        // from one that is left out because its account is missing.
         self.disk.owners.accounts.require_names(&found.lists)?;
         self.disk.owners.accounts.lists(&seen.attributes().xattrs)?;
         let read = self.read_attributes(row.parent, &row.name, &seen.stat, Some(seen));

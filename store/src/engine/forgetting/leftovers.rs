@@ -111,12 +111,14 @@ impl Engine {
                 continue;
             }
             is_left = true;
-            // A whole content takes the usual way into the history, and is removed there. Names with `t.` are the
-            // transfers of the content worker, which removes them itself.
+            // A whole content takes the usual way into the history, and is removed there. That way tells the content
+            // worker, which would otherwise believe that staging still has it. Names with `t.` are the transfers of the
+            // content worker, which removes them itself.
             if content_of_whole(&name).is_some() {
                 self.retire_staged(content, self.me);
             } else if !text.starts_with("t.") {
-                // The disk refused to move it into the history.
+                // This is `k.HASH`, a small content that the engine wrote here to move it into the history at once. It
+                // is left only if that failed.
                 self.disk.staging.unlink(&name)?;
             }
         }
@@ -132,7 +134,8 @@ impl Engine {
         let names = ["lost", "raft"].map(|name| Name::made(name.to_owned()));
         let Some(dir) = below(&self.disk.state.dir()?, names)? else { return Ok(()) };
         for name in names_in(&dir)? {
-            // These two have no contents of files, and `identity` marks the set as complete.
+            // These two have no contents of files, and need not go. `identity` is moved here last, so the next
+            // admission tells by it that these files are of a finished move.
             if !matches!(name.as_bytes(), b"identity" | b"run") {
                 dir.unlink(&name)?;
             }
@@ -163,7 +166,8 @@ impl Engine {
                     directories.insert(path.join(&name));
                 } else if stat.kind == Kind::File
                     // A symlink or a pipe has no content to hash. The size only saves reading the other files, and the
-                    // hash decides: a file with other bytes must stay.
+                    // hash decides: a file with other bytes must stay. The log may know a large file by its SHA-256 or
+                    // by a hash over its blocks, so both ids are tried.
                     && sizes.contains(&stat.size)
                     && ids_of(&dir, &name)?.find(|id| self.index.is_forgotten(id))?.is_some()
                 {

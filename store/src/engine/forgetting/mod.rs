@@ -32,7 +32,8 @@ struct Purge {
     through: Index,
     step: PurgeStep,
     /// Whether nothing could bring a forgotten content into the history any more when the steps began. If not, a
-    /// content may arrive behind the steps, so they are repeated.
+    /// content may arrive behind the steps, so they are repeated. It can come from a file in the folder whose successor
+    /// is not placed yet, from quarantine, or from a transfer.
     is_final: bool,
     /// The sizes of the forgotten contents. A discarded file of another size need not be hashed.
     sizes: BTreeSet<u64>,
@@ -51,9 +52,10 @@ enum PurgeStep {
     /// The forgotten contents after this row, in the history.
     Listed(HistoryKey),
     /// Contents of the history that belong to no known version, among those whose hash begins with this byte. Any of
-    /// them may be of the forgotten file.
+    /// them may be of the forgotten file, so all go, also unrelated ones such as rejected overwrites.
     Unlisted(u8),
-    /// These directories of the files that `--discard-local` moved aside.
+    /// These directories of the files that `--discard-local` moved aside when the node joined. Only files with a
+    /// forgotten content are removed there.
     Discarded(Vec<RelPath>),
     /// All places were visited. Unless that was final, the steps begin again when nothing is in the way.
     End,

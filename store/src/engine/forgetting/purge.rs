@@ -37,7 +37,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Makes this start remove all forgotten contents again, since an older history may be back.
+    /// Makes this start remove all forgotten contents again, because the disk was restored from a backup or a snapshot,
+    /// which may have brought them back.
     pub(in crate::engine) fn repeat_forgetting(&mut self) -> Result<(), Fatal> {
         self.drop_meta(DONE_ROW)
     }
@@ -120,7 +121,8 @@ impl Engine {
                 self.end_finished_senders();
                 self.checkpoint_within(0);
             }
-            // The log ignores a release while its own copy of the entries is not durable, so the last one is repeated.
+            // A *release* tells the log that a checkpoint covers its entries, so that it may delete them. The log
+            // ignores one while its own copy of the entries is not durable, so the last one is repeated.
             _ => self.release_log_again(),
         }
         let (reply, answer) = bounded(1);
@@ -135,6 +137,8 @@ impl Engine {
             purge.step = match purge.step.clone() {
                 PurgeStep::End if purge.is_final => break,
                 step @ (PurgeStep::Begin | PurgeStep::End) => {
+                    // An obstacle is a place from which a forgotten content may yet enter the history: a file in the
+                    // folder that is still to be replaced, the quarantine, or a transfer.
                     purge.waits = self.forget_obstacle(purge.through)?.map(str::to_owned);
                     purge.is_final = purge.waits.is_none();
                     // All that can be removed is gone. Another round is of use only when the obstacle is gone too.
@@ -169,7 +173,9 @@ impl Engine {
                         work += REMOVAL_WORK;
                         PurgeStep::Discarded(directories)
                     } else {
-                        // Patches were only marked, and go with the next merge.
+                        // The patches of a large file build on each other, so a forgotten one was only marked. It goes
+                        // when the history merges it with its neighbours. `forget_obstacle` asks for that, and keeps
+                        // the next round back until it is done.
                         purge.is_final &= !self.disk.history.patches().has_forgotten();
                         PurgeStep::End
                     }
@@ -188,11 +194,13 @@ impl Engine {
     }
 
     /// Removes the contents that belong to no known file: rejected overwrites, corrupt copies, and versions that were
-    /// never committed or have left the list. Any of them may be of the forgotten file. Returns the work of that.
+    /// never committed or have left the list. Any of them may be of the forgotten file. Returns the work of that. A
+    /// `group` is the contents whose hash begins with this byte, which bounds one step.
     fn remove_unlisted(&mut self, group: u8) -> Result<usize, Fatal> {
         let mut work = 0;
         let mut contents = self.disk.history.patches().versions();
         contents.retain(|content| content.0.first() == Some(&group));
+        // `flatten` drops only names that are no hashes. A failed listing is an error, and the steps begin again.
         contents.extend(self.disk.history.group(group)?.into_iter().flatten());
         for content in contents {
             // It stays if the list of old versions, a current file or a snapshot has it. The forgotten ones among those
@@ -208,9 +216,10 @@ impl Engine {
     }
 
     /// Clears the packs, in which the history keeps small contents together, and a log that was set aside. Returns the
-    /// next step.
+    /// next step. A log is set aside when its node is admitted anew.
     fn clear_packs_and_former_log(&mut self) -> Result<PurgeStep, Fatal> {
         // The packs are judged by the committed index, and only once they are told that it has their entries.
+        // `keeping_tick` tells them.
         self.index.commit()?;
         self.keeping_tick()?;
         self.disk.history.expire_packs(&self.index.reader()).map_err(|error| match error {

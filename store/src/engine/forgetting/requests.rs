@@ -32,7 +32,8 @@ impl Engine {
             (request.reply)(Answer::NotFound);
             return Ok(());
         };
-        // Every node applies the entry in one step, so its work is bounded.
+        // Every node applies the entry in one step, so its work is bounded. The search for the files has a higher limit
+        // of its own, which leaves room for those that come before the commit.
         if plan.files > FORGET_FILES_MAX {
             (request.reply)(Answer::Blocked(format!(
                 "the path has had more than {FORGET_FILES_MAX} files: forget its subdirectories one by one. \
@@ -91,6 +92,7 @@ impl Engine {
             // The removal begins only when the log is applied.
             None => Some("it has not caught up with the cluster yet"),
             Some(purge) if purge.waits.is_some() => purge.waits.as_deref(),
+            // The log and the history are cleared side by side. The log is named as long as it is not done.
             Some(purge) if purge.log.is_done => Some("it is searching its history"),
             Some(_) => Some("it is rewriting its replicated log, which needs 32 MiB of free space"),
         };

@@ -19,7 +19,8 @@ use crate::index::{IndexDb, IndexError};
 
 /// Rows of the history that are read in one go.
 const ROWS_MAX: usize = 4_096;
-/// Repositories that are remembered, and lost versions of each. The oldest are forgotten.
+/// Repositories that are remembered, and lost versions of each. Beyond that, the repository whose list was created
+/// first is forgotten, or the earliest lost version.
 const REMEMBERED_MAX: usize = 256;
 
 /// The lost versions of each list, the oldest first.
@@ -70,8 +71,8 @@ impl LostLists {
         }
         let lost = self.lists.entry(row.file).or_default();
         // The *mark* of a lost version is the newest update index of the list that it was based on. A version without a
-        // mark is based on one that had lost already, and shares its figure. With neither, all updates count as its
-        // own.
+        // mark is based on one that had lost already, and shares its figure. That is the last lost one of the same
+        // author, since a list that lost was never placed on another host. With neither, all updates count as its own.
         let former = || lost.iter().rfind(|lost| lost.author == row.author).map(|lost| lost.common);
         let common = row.version.mark().or_else(former).unwrap_or(0);
         if lost.len() >= REMEMBERED_MAX {
@@ -91,7 +92,8 @@ impl LostLists {
     /// Whether a version of a list by this node lost in this entry or a later one.
     ///
     /// `since` is the entry that made a table. Only then can git here have merged that table away for a list that lost.
-    /// An earlier loss, or that of another host, does not put its deletion in doubt.
+    /// The winner may still name the table then, and its deletion would destroy refs. After an earlier loss, or that of
+    /// another host, the deletion can be sent.
     pub(super) fn has_lost(&self, list: FileId, node: NodeId, since: Index) -> bool {
         self.lists
             .get(&list)
@@ -108,8 +110,11 @@ impl LostLists {
         // lost that never were, and undo each deletion of the table.
         let may_name_it =
             |lost: &&LostList| lost.author == table.author && lost.mtime >= table.attributes.mtime;
+        // The first such list is the one that brought the table. A later one may have more in common with its winner,
+        // and would hide the table's lost updates.
         let common = self.lists.get(&list)?.iter().find(may_name_it)?.common;
-        // A table that ends at or before that index has nothing that the winner lacks.
+        // The author's older tables pass that test too. But one that ends at or before `common` has nothing that the
+        // winner lacks.
         (reftable::last_update(&table.name)? > common).then_some(common)
     }
 }

@@ -21,7 +21,8 @@ use crate::engine::state::Engine;
 const REPOSITORIES_MAX: usize = 8;
 /// Refs in the command for one repository. The next report has the rest.
 const REFS_MAX: usize = 32;
-/// Entries of a directory of tables that are looked at.
+/// Entries of a directory of tables that are looked at, in the order of their names. This bounds the work of a
+/// `status`. Lost tables beyond it stay, but are not reported until earlier ones have gone.
 const TABLES_MAX: usize = 1_024;
 
 /// Any user of the host may read alarms, so this one names no repository.
@@ -69,9 +70,12 @@ impl Engine {
             if reftable::is_table(&name)
                 && !listed.contains(&name)
                 && let Some(table) = self.index.record(id)?
+                // It finds a lost list that the table's author wrote no earlier than the table. `common` is the last
+                // update index that this list shares with the winner.
                 && let Some(common) = self.lost_lists.common_update(list, &table)
             {
                 // Up to `common`, a merged table only repeats what both lists had. Recovering that would set refs back.
+                // A table that cannot be read adds no updates, but is still named for removal.
                 let later =
                     updates(&name).into_iter().flatten().filter(|update| update.index > common);
                 dropped.extend(later.map(|update| (common, update)));

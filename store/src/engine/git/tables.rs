@@ -25,7 +25,8 @@ use crate::placed::LocalId;
 pub(in crate::engine) enum TableDeletion {
     /// It is proposed. So is the deletion of any other file.
     Send,
-    /// It waits for the list of tables at this row, because it is not known yet which version of the list counts.
+    /// It waits for the list of tables at this row, because it is not known yet which version of the list counts. It
+    /// stays in the outbox, and each further attempt to propose it decides anew.
     Wait(LocalId),
     /// The table has to come back.
     Undo,
@@ -39,15 +40,19 @@ impl Engine {
     ) -> Result<TableDeletion, Fatal> {
         let name = &base.view.place.name;
         // Below this level, the log does not record what a lost list had in common with the winner, so the lost updates
-        // cannot be told from the others.
+        // cannot be told from the others. The wait for the list is skipped too, which only keeps the behaviour of the
+        // older versions.
         if !reftable::is_table(name) || self.index.level() < Level::RULES {
             return Ok(TableDeletion::Send);
         }
+        // Without a directory in the log, there is no list to look up.
         let Some(directory) = base.view.place.parent else { return Ok(TableDeletion::Send) };
-        // Without a list in the log and on this disk, there is nothing to follow.
+        // Without a list in the log, no list names the table.
         let Some(list) = self.index.lookup(directory, &named(reftable::LIST))? else {
             return Ok(TableDeletion::Send);
         };
+        // Without a row, the list was not placed here, so git here has merged nothing for it. A table without a record
+        // is deleted in the log already.
         let (Some(local), Some(agreed), Some(table)) =
             (self.row_of(list)?, self.index.record(list)?, self.index.record(base.id)?)
         else {
@@ -55,11 +60,12 @@ impl Engine {
         };
         let Some(row) = self.row(local)? else { return Ok(TableDeletion::Send) };
         let Some(seen) = &row.seen else {
-            // The whole repository is being deleted.
+            // The list was deleted too. git only renames a new list over the old one, so the repository is being
+            // removed.
             return Ok(TableDeletion::Send);
         };
-        // Such a list does not reach the log, so the deletion would wait for ever. The log has refused it, or an ignore
-        // rule matches it.
+        // A list that the log has refused, or that an ignore rule matches, does not reach the log. So the deletion
+        // would wait for ever. It is sent without a check of the list that the log has.
         if self.pending.is_refused(local) || self.is_ignored_row(local, &row)? {
             return Ok(TableDeletion::Send);
         }
@@ -70,7 +76,8 @@ impl Engine {
             return Ok(TableDeletion::Wait(local));
         }
         // git has written a list that the watcher has not reported yet. The deletion may belong to that one.
-        // `is_replaced` compares the disk with the row, which still shows the list before.
+        // `is_replaced` compares the disk with the row, which still shows the list before. The watcher is asked for a
+        // look, in case the event was lost.
         if self.is_replaced(local)? {
             self.ask_while_waiting(row.parent, &row.name)?;
             return Ok(TableDeletion::Wait(local));
@@ -79,8 +86,8 @@ impl Engine {
         if !self.lost_lists.catch_up(&self.index)? {
             return Ok(TableDeletion::Wait(local));
         }
-        // The table is the only record of lost updates. `common_update` finds that a lost list brought it, with updates
-        // that the winner lacks.
+        // The table is the only record of lost updates. `common_update` is `Some` if a lost list brought it, and it
+        // reaches beyond the last update which that list shares with the winner.
         if self.lost_lists.common_update(list, &table).is_some() {
             return Ok(TableDeletion::Undo);
         }

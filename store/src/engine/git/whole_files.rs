@@ -75,19 +75,24 @@ impl Engine {
                 // The hash shows that these are the bytes that are being sent. The note must not describe a later
                 // version.
                 Some(bytes) if content.names(&bytes) => bytes,
-                // git has replaced it since. Without a note, a mere refresh would count as a change.
+                // git has replaced it since. Without a note, a mere refresh would count as a change. So the row leaves
+                // the outbox, where each attempt would meet the same stale version, until the new one is read.
                 Some(_) if self.is_replaced(id)? => {
                     self.pending.unqueue(id);
                     self.look_again(id)?;
                     return Ok(Err(Blocker::Unsettled));
                 }
-                // The bytes of this version are not at hand, and another look would not help. It goes without a note.
+                // The read failed, or the bytes differ although no newer version is to be expected from a look. Waiting
+                // might never end, so it goes without a note, and counts as a real change in a conflict.
                 _ => return Ok(Ok(None)),
             },
         };
         Ok(Ok(match which {
+            // This number decides no conflict. If a later list that builds on this one loses, it tells which of that
+            // list's updates are lost.
             WholeFile::List => reftable::newest_update(&bytes).map(Note::Reftable),
             WholeFile::Index => {
+                // A split index has most of its entries in a second file, `sharedindex.ID`.
                 git_index::fingerprint(&bytes, |name| self.read_of_git(&directory, name))
                     .map(Note::GitIndex)
             }
@@ -116,6 +121,7 @@ impl Engine {
         name: &Name,
         seen: &Stat,
     ) -> Result<Option<WaitReason>, Fatal> {
+        // There is no test for `HEAD` here. Another program's `index` loses nothing by these short waits.
         let Some(which) = WholeFile::of(name) else { return Ok(None) };
         let now = wall_time(&self.disk.folder);
         // RACE: if git takes the lock and reads the file between these looks and the exchange, its version replaces the

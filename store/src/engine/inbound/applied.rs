@@ -42,7 +42,8 @@ impl Engine {
 
     /// Applies one entry to the index, and tells each part of the engine what has changed. It places nothing.
     pub(in crate::engine) fn apply_entry(&mut self, entry: &Entry) -> Result<(), Fatal> {
-        // An older program would come to another result than the other nodes, so it applies nothing from there on.
+        // An older program would come to another result than the other nodes, so it applies nothing from there on. The
+        // test stays true for all entries after the first that it does not understand.
         if self.needs_newer_version(entry) {
             return Ok(());
         }
@@ -61,20 +62,26 @@ impl Engine {
                     // are placed.
                     self.claim_large(&change, &outcomes);
                 }
+                // `pickbox forget` destroys old versions for good, so the audit log gets each path and who asked.
                 self.audit_forgetting(origin, &outcomes);
                 // The brake on mass overwriting needs the rows as they were before the outcome.
                 self.count_overwrites(origin, &change, &touched)?;
                 let is_awaited = self.takes_outcome(origin, entry);
                 if is_awaited {
                     self.link_outcomes(position, &outcomes)?;
+                    // The journal's note is for a next run that has to link these outcomes. That is done now.
                     self.note_flight(None);
+                    // An edit is *carried* if a rename took its file away without knowing of it. Unless it is noted, it
+                    // may stay hidden in a backup such as `conf.bak`, without a conflict copy.
                     self.find_carried_edits(&change, &outcomes, &touched)?;
                 } else if origin == self.me {
-                    // This node made the entry, but no row awaits it: it is a refused form of a proposal, or from a
-                    // former run. Its rows must still learn of it, or their next edits would conflict with it.
+                    // This node made the entry, but no row awaits it: it is from a former run, or one leader refused it
+                    // and a copy that was sent to another was committed. Its rows must still learn of it, or their next
+                    // edits would conflict with it.
                     self.link_refused()?;
                     self.note_own_writes(position.index, &change, &outcomes, &touched);
                 }
+                // A carried edit needs its conflict copy once another file gets its former path.
                 self.carried_touched(&touched);
                 self.directory_times_applied(&timed, origin == self.me)?;
                 self.count_bytes(&change);
@@ -83,6 +90,7 @@ impl Engine {
                     self.report_applied(origin, &change, &outcomes)?;
                 }
                 if origin == self.me {
+                    // A large cut takes several entries, and only this lets the writer send its next part.
                     self.cut_parts_applied(&change, &outcomes)?;
                 }
                 // The keeping of old contents and the cuts of services have to see the change before its files are
@@ -95,7 +103,8 @@ impl Engine {
                     self.pace_bulk(change.ops.len())?;
                 } else if origin != self.me && !touched.is_empty() && self.is_live() {
                     // Another host is making changes. This one sends bulk work in small batches then, so that the
-                    // other's edits do not wait behind it.
+                    // other's edits do not wait behind it. A replayed entry, or one without files such as the renewal
+                    // of a lock, shows no such edits.
                     self.outbound.pace.share(self.clock.now_ms);
                 }
                 // The proposal of this run has arrived, so the log can stop sending it. Serials are counted for each
@@ -107,12 +116,15 @@ impl Engine {
             EntryResult::Members => {
                 // Large files that are on their way need a majority of the new members.
                 self.regroup_offers();
+                // Rules name a writer by its name as a member, and this node's may have changed.
                 self.writers_changed()?;
             }
             EntryResult::Undecodable { origin, serial }
             | EntryResult::Duplicate { origin, serial } => {
                 self.drop_ineffective_proposal(origin, serial)?;
             }
+            // A new leader's empty entry, or a stale proposal: one of a closed run, or ahead of its serial. Neither has
+            // an effect or uses a serial.
             _ => {}
         }
         Ok(())
@@ -120,7 +132,8 @@ impl Engine {
 
     /// The work that every kind of entry needs.
     fn apply_to_index(&mut self, entry: &Entry) -> Result<Applied, Fatal> {
-        // After this entry, a file that was placed properly would look as if a local change had kept it back.
+        // This compares the bases of the files that have left the queue with the log, to find those that a local change
+        // kept back. Once this entry has changed the log, a file that was placed properly would differ too.
         self.find_outdated()?;
         let begun = clock::now();
         let level = self.index.level();
@@ -159,7 +172,7 @@ impl Engine {
     /// Takes up the rules, snapshots and mirrors that a change has set.
     fn follow_settings(&mut self, outcomes: &[Outcome]) -> Result<(), Fatal> {
         if outcomes.contains(&Outcome::Rules(Ok(()))) {
-            // This includes the services.
+            // This does the two steps below too.
             self.rules_changed()?;
         } else if outcomes.contains(&Outcome::Service(Ok(()))) {
             self.follow_lost_turns()?;
@@ -189,7 +202,7 @@ impl Engine {
     }
 
     /// Drops the proposal in flight if the log has skipped it, as undecodable or as a duplicate. Otherwise it would be
-    /// sent for ever.
+    /// sent for ever. The duplicate is only defensive: the first entry with a serial ends the flight.
     fn drop_ineffective_proposal(&mut self, origin: NodeId, serial: Serial) -> Result<(), Fatal> {
         let has_serial = |in_flight: &mut InFlight| in_flight.proposal.serial == serial;
         // Another node's proposal may have the same serial as the one in flight here. The test of `is_live` is only
@@ -199,7 +212,9 @@ impl Engine {
         }
         let Some(in_flight) = self.outbound.in_flight.take_if(has_serial) else { return Ok(()) };
         log::error!("event=proposal_without_effect serial={serial}");
+        // The times of directories in this proposal count as sent, or a flush would wait for them for ever.
         self.directory_times_applied(&[], true)?;
+        // The peers kept the large contents of this proposal in case it was committed. Now it never will be.
         self.settle_undecided_offers();
         self.outbound.last_serial = serial;
         self.note_flight(None);
@@ -208,7 +223,8 @@ impl Engine {
             match flight {
                 Flight::Row(ProposedRow { id, .. }) | Flight::Name(ProposedRow { id, .. }) => {
                     self.pending.land(id);
-                    // Proposed again as it is, the row would fail in the same way.
+                    // Proposed again as it is, the row would be undecodable again. `LeftOut` has no reason for that, so
+                    // it is reported as too long.
                     self.leave_out(id, LeftOut::TooLong)?;
                 }
                 Flight::Api(write) => write.answer(Answer::Refused(Refusal::Malformed)),
@@ -233,6 +249,8 @@ impl Engine {
             return self.takes_former(proposal);
         }
         self.outbound.last_serial = proposal.serial;
+        // The peers kept the large contents of each form of this proposal, since any might be committed. The serial is
+        // used now, so no other form can be.
         self.settle_undecided_offers();
         let Some(in_flight) = self.outbound.in_flight.take() else { return false };
         self.inbound.landed = in_flight.flights;
@@ -244,6 +262,7 @@ impl Engine {
                 .record(Duration::from_micros(self.clock.now_us.saturating_sub(since)));
         }
         if in_flight.proposal.payload == proposal.payload {
+            // None of the refused forms was committed. In the other case `link_refused` needs them.
             self.outbound.refused.clear();
             return true;
         }
@@ -261,6 +280,7 @@ impl Engine {
                 && note.payload_crc == payload_crc(proposal)
         };
         let Some(note) = self.outbound.former.take_if(is_noted) else { return false };
+        // An operation without a row, such as a client's write, only keeps its position among the outcomes.
         let flight = |row: Option<ProposedRow>| row.map_or(Flight::Forgotten, Flight::Row);
         self.inbound.landed = note.rows.into_iter().map(flight).collect();
         true
@@ -268,8 +288,11 @@ impl Engine {
 
     /// Follows the opening entry of a node's run, after which nothing of its former runs can be committed.
     fn opened(&mut self, node: NodeId, incarnation: Incarnation) -> Result<(), Fatal> {
+        // What the node's former run offered and never committed would otherwise stay in staging here.
         self.close_former(node)?;
         if node == self.me {
+            // Entries after the opening of the run that noticed a power outage are newer than it, so it cannot have
+            // damaged their files. That run may be a former one.
             self.note_end_of_outage(incarnation)?;
         }
         // The replay also passes the openings of this node's former runs. Going live at one of them would compare the
@@ -278,11 +301,13 @@ impl Engine {
     }
 
     /// Begins to propose and to place. The log has this run's opening entry, so everything that a former run proposed
-    /// is decided.
+    /// is decided. It is also called if a state that was taken over has that entry. A second call would reset the
+    /// serial.
     pub(in crate::engine) fn open_run(&mut self) -> Result<(), Fatal> {
         if self.is_live() {
             return Ok(());
         }
+        // Contents that the start found in staging go to the history unless a file needs them, which is known only now.
         self.retire_found()?;
         // The opening entry was the first proposal of this run.
         self.outbound.last_serial = Serial::new(1);
@@ -295,7 +320,10 @@ impl Engine {
         // Operations that are still here got no outcome, because an earlier form of their proposal was committed.
         let superseded = std::mem::take(&mut self.inbound.landed);
         self.give_back_landed(superseded)?;
+        // The check for mass deletions has to know a directory's former path: installers rename the old version aside
+        // before they delete it, and put the new files there.
         self.note_renames(touched);
+        // An edit in quarantine may have to return into a deleted directory, and needs its name and rights for that.
         self.note_deleted_directories(touched);
         // New ignore rules have to be in force before any file of the change is compared.
         self.rules_touched(change, touched)?;
@@ -308,13 +336,15 @@ impl Engine {
                 continue;
             }
             self.keep_unplaced(touch);
+            // The large content of a version that will never be placed must not be fetched further, or stay in staging.
             self.release_superseded(touch)?;
             // An operation that lost a conflict touches the winner too, with other contents.
             if let Some(after) = &touch.after
                 && let Body::File { content, .. } = after.body
                 && let Some(data) = inline.get(&(touch.op, content))
             {
-                // The disk of a writer is never behind its own cut, so it needs no bytes from it.
+                // An own cut gets here if its draft is gone, as in the replay. Its bytes came from this disk, so they
+                // are not kept for placing.
                 let is_own_cut = is_cut && after.author == self.me;
                 // A large cut would overflow the memory, and a file in staging for each content is slow.
                 let is_large_cut = is_cut && inline.len() > OPS_MAX;
@@ -341,8 +371,10 @@ impl Engine {
                     }
                     self.settle(local)?;
                     self.link_is_turned(touch)?;
-                    // If a local change has kept the file out of the queue, the entry must not count as placed.
+                    // An SQLite database that waits for its next copy is unread, so `settle` has not queued it. This
+                    // does, and hurries the copy.
                     self.database_is_touched(local, touch)?;
+                    // If a local change has kept the file out of the queue, the entry must not count as placed.
                     self.inbound.unplaced.passed_over(touch.id);
                 }
                 None if touch.after.is_some() => self.inbound.unplaced.insert(touch.id),

@@ -49,17 +49,19 @@ impl Engine {
             return self.examine_and_wait(error, row.parent, &row.name);
         }
         let mut properties = match &row.base {
+            // For a file of the log, an account that was renamed on this host keeps its number, and so its access.
             Some(base) => self.properties_of(base.id, record)?,
             None => self.properties(&record.attributes)?,
         };
         if seen.xattrs.has_lists() {
-            // Access lists that the first scan has yet to read are left alone. The row has read these, so if the log
-            // has none, they are removed.
+            // `lists: None` leaves the access lists on the disk alone, which is right while the first scan has yet to
+            // read them. The row has read these, so if the log has none, an empty set removes them.
             properties.lists.get_or_insert_default();
         }
         if wanted.owner.is_none() && seen.owner.is_some() {
-            // A restore took the owner out of the log, so the file belongs to the daemon's user again. If the row has
-            // no owner either, the log never set one, and the file keeps the one that it has on this host.
+            // A restore took the owner out of the log, so the file belongs to the daemon's user again, who owns
+            // staging. If the row has no owner either, the log never set one, and the file keeps the one that it has on
+            // this host.
             properties.owner =
                 Some(self.disk.staging.stat_self().map_err(WaitReason::Blocked)?.ids());
         }
@@ -92,7 +94,8 @@ impl Engine {
         }
         self.set_row(local, Some(&row))?;
         if row.seen.as_ref().is_some_and(|seen| seen.xattrs.has_long_lists()) {
-            // The log may have lost the placeholder that keeps this file private on other hosts. Then it is sent again.
+            // For lists that are too long, the log has a placeholder that makes the file private on other hosts. If the
+            // attributes that were just placed lack it, the row differs from its base, and it is sent again.
             self.settle_touched(local, &row)?;
         }
         Ok(())
@@ -125,11 +128,14 @@ impl Engine {
             // In the row, the time of a user's write would stand for the log's time, and would never be sent.
             return Err(FolderError::Unstable(dir.path().join(name)));
         }
-        // With an access list, the mode alone does not say what the user set.
+        // With an access list, the group bits are the list's mask, so the mode alone cannot restore what a user set. A
+        // difference in the mode is then not put back, and the log's rights stay.
         let mode = if wanted.xattrs.has_lists() { second.stat.mode } else { first.stat.mode };
         // The time may be all that shows a write.
         let is_written = second.stat.kind != Kind::Directory && mtime != first.stat.mtime;
         if second.stat.mode == mode && !is_written {
+            // The owner may still differ, if the daemon may not change it. The row has the log's owner all the same, or
+            // this host's would be sent as an edit.
             return Ok(second);
         }
         // The two attempts differ, so the first saw a user's change, which the second has overwritten. It is put back.
@@ -160,8 +166,9 @@ impl Engine {
         if stat.kind == Kind::File && stat.size != seen.stat.size {
             return Err(FolderError::Unstable(dir.path().join(name)));
         }
-        // `held` is what the disk should show. Long lists were left as they are. Other lists are read back, because the
-        // file system may not have kept them.
+        // `held` is `wanted` as it should read back on this host, whose access lists have only the accounts that it can
+        // look up. Long lists were left as they are. Other lists are read back, because the file system may not have
+        // kept them.
         let held = self.as_held(&wanted.xattrs);
         let xattrs = if seen.xattrs.has_long_lists() {
             xattrs.with_lists(&seen.xattrs.lists()).0
@@ -179,6 +186,7 @@ impl Engine {
             xattrs
         };
         let seen = Seen { stat, owner: wanted.owner.clone(), xattrs, ..seen };
+        // The row notes what the disk did not store, so that the lack is not sent as a user's edit.
         Ok(seen.placed_with(wanted, &held))
     }
 
@@ -216,7 +224,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Stores the notes about half-set rows, so that they outlast a kill.
+    /// Stores the notes about half-set rows, so that they outlast a kill. If the file can be read, its row takes in the
+    /// part that was set instead.
     fn save_half_set(&self) {
         let save =
             |dir| state_file::save(&dir, HALF_SET_FILE, &self.inbound.half_set, Survives::Kill);
@@ -276,6 +285,7 @@ impl Engine {
         let body = if stat.kind == Kind::File { None } else { before.body.clone() };
         let seen = self.seen(stat, body, Some(before)).with(Some(read.attached));
         let common = partly_set(&base.view.attributes, wanted, &seen.attributes());
+        // The note stays until `adopt_half_set` finds that the row has seen the file again.
         if common == base.view.attributes {
             return None;
         }
@@ -305,7 +315,9 @@ impl Engine {
     }
 
     /// Fails if a user changed attributes that the watcher has not reported yet. That edit goes first: setting the
-    /// agreed attributes would overwrite it, or hide it behind a new change time.
+    /// agreed attributes would overwrite it, or hide it behind a new change time. This compares only extended
+    /// attributes and access lists. Mode and owner are compared by `check_before_replacing`, or by `set_properties`
+    /// before it sets them.
     fn check_no_unseen_edit(
         &mut self,
         dir: &Dir,

@@ -86,7 +86,9 @@ impl Engine {
         Ok((is_replaced || makes_backup(name, &row.name)).then_some(Note::Backup(*content)))
     }
 
-    /// The place at which the edit of a file was made, if this disk has followed a rename since.
+    /// The place at which the edit of a file was made, if this disk has followed a rename since. The proposal names
+    /// that place, so that the log sees a conflict with a file that has taken it. If the log has no such directory any
+    /// more, no file can have the place.
     pub(in crate::engine) fn place_of_edit(&self, id: FileId) -> Result<Option<Location>, Fatal> {
         let Some(path) = self.inbound.carried.unfinished_at(id) else { return Ok(None) };
         let Some((directory, name)) = path.split() else { return Ok(None) };
@@ -132,7 +134,8 @@ impl Engine {
                 }
             }
             // Closed files with unsent edits are recognised later: they are older than the rename, whose time is the
-            // parent's change time.
+            // parent's change time. If that time cannot be read, the rename is not remembered: such edits still follow
+            // their files, but get no conflict copy.
             if let Ok(stat) = dir.stat_self() {
                 self.inbound.carried.followed(stat.ctime, Departure { directory: base.id, from });
             }
@@ -162,7 +165,8 @@ impl Engine {
             || dir.look(name).may_be(|now| !now.same_content_hint(&seen.stat))
     }
 
-    /// Ends the unfinished edits whose files are closed and in the log.
+    /// Ends the unfinished edits whose files are closed and in the log. In doubt an edit goes on: if it ended too
+    /// early, its next commit would not be known as carried, and would get no conflict copy.
     pub(super) fn check_unfinished_edits(&mut self) -> Result<(), Fatal> {
         for file in self.inbound.carried.take_check(self.clock.now_ms) {
             let row = self.row_of(file)?.map_or(Ok(None), |id| self.row(id))?;
@@ -198,7 +202,8 @@ impl Engine {
         let renames = self.inbound.carried.moved_here_after(record.made());
         let mut path = self.path_before(base.id, renames)?;
         // The user's rename may not be in the log yet. Then the log still has the path at which the edit was made.
-        // Without pending work there is no such rename, which saves the search.
+        // Without pending work there is no such rename, which saves the search. The rename of the file itself is left
+        // to `own_rename_applied`.
         let is_unsent = |row: &Placed, base: &Base| Ok(self.place_of(row)? != base.view.place);
         if path.is_none()
             && self.pending.active_count() > 0
@@ -226,6 +231,7 @@ impl Engine {
             // An operation also touches other files than its own, such as a conflict copy, hence the test of `id`. An
             // edit with another outcome than `Done` has not put new bytes into the file, so nothing is hidden there.
             match (change.ops.get(touch.op), outcomes.get(touch.op)) {
+                // Any outcome will do: a move that did not happen has no `touch.from`, and is skipped there.
                 (Some(Op::Move { id, .. }), _) if *id == touch.id => {
                     self.own_rename_applied(touch)?;
                 }
@@ -286,9 +292,9 @@ impl Engine {
             let record = self.index.record(base.id)?.filter(|record| record.conflict_of.is_none());
             Ok(record.is_some_and(|record| place_in_log(&record) != base.view.place))
         };
-        // The log has the file at another path than was proposed, because of a rename that is not placed here yet. The
-        // paths of a row in quarantine say nothing about where a user edited it. A path that was found above is from an
-        // earlier rename, and so is the one that the user knew.
+        // The log has the file at another path than was proposed, because of a rename that is not placed here yet. A
+        // row in quarantine, for which `path_of_row` has none, says nothing about where a user edited it. A path that
+        // was found above is from an earlier rename, and so is the one that the user knew.
         if path.is_none()
             && touch.path.as_ref() != Some(at)
             && self.path_of_row(local)?.is_some()
@@ -376,7 +382,8 @@ impl Engine {
                 Some((edit, _)) if !self.is_at(id, &edit.path)? => {
                     self.inbound.carried.postpone(id);
                 }
-                // It was edited at its new path, deleted, or renamed back.
+                // It was edited at its new path, deleted, or renamed back, or can get no copy. An unfinished edit stays
+                // remembered for its next commit.
                 _ => self.inbound.carried.settled(id, None),
             }
         }

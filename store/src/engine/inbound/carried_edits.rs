@@ -28,8 +28,8 @@ pub(super) struct CarriedEdit {
     pub(super) path: RelPath,
     /// The log entry that has it, while it may need a copy.
     pub(super) made: Option<Index>,
-    /// The version that got a conflict copy last. If the edit goes on, that copy is replaced, so that there is only
-    /// one.
+    /// The version that got a conflict copy last. If the edit goes on, the log replaces the copy that it finds by this
+    /// version, so that there is only one.
     pub(super) copied: VersionVector,
     /// Whether more of it may come from this disk: it is not sent yet, or its program has the file open.
     is_unfinished: bool,
@@ -49,8 +49,8 @@ pub(in crate::engine) struct CarriedEdits {
     /// Renames of the log that this disk followed, with the file system's time of that. A local edit below such a
     /// directory that is older was made at the former path.
     followed: VecDeque<(Time, Departure)>,
-    /// Renames by users of this host, with their log entries. An earlier edit that arrives only afterwards was not seen
-    /// by the user.
+    /// Renames by users of this host, with their log entries. An edit that was committed before such an entry, but is
+    /// placed here after it, was not seen by the user.
     own: VecDeque<(Index, Departure)>,
     /// *Late* edits: they reached a file just as it was replaced, and went back into the folder as new files. Each is
     /// known by inode and birth time, and has the file that it is an edit of, so that the log can list the conflict.
@@ -94,6 +94,7 @@ impl CarriedEdits {
     /// believes the file to be there. A finished one is replaced, since only the current version can need a copy.
     fn entry(&mut self, id: FileId, path: RelPath) -> &mut CarriedEdit {
         if self.edits.len() >= EDITS_MAX && !self.edits.contains_key(&id) {
+            // Edits have no age here, so the one with the lowest file id makes room, finished or not.
             self.edits.pop_first();
         }
         if self.unfinished_at(id).is_none() {
@@ -206,7 +207,7 @@ impl CarriedEdits {
         self.followed.iter().rev().take_while(move |(at, _)| *at >= time).map(|(_, rename)| rename)
     }
 
-    /// The renames of this host after a log entry, the newest first.
+    /// The renames of this host after the log entry that has an edit, the newest first.
     pub(super) fn moved_here_after(&self, entry: Index) -> impl Iterator<Item = &Departure> {
         self.own.iter().rev().take_while(move |(at, _)| *at > entry).map(|(_, rename)| rename)
     }

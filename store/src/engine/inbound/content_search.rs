@@ -54,7 +54,8 @@ impl ContentSearch {
     }
 
     /// Ends a search that all members have answered: the lost contents, and in how many searches in a row no member had
-    /// them. A member that does not answer may have any.
+    /// them. A member that does not answer may have any. The caller goes back to an older version at once, but deletes
+    /// a file only at a higher count.
     pub(super) fn lost(&mut self) -> Vec<(ContentId, u32)> {
         let is_over = |asked: &mut Asked| asked.silent.is_empty();
         let Some(Asked { contents, .. }) = self.asked.take_if(is_over) else { return Vec::new() };
@@ -65,7 +66,8 @@ impl ContentSearch {
         lost.map(|(content, rounds)| (*content, *rounds)).collect()
     }
 
-    /// Forgets former searches, because no content is missing.
+    /// Forgets former searches, because no content is missing. A search that is under way may stay: it then counts as
+    /// the first, which is too few for a verdict.
     pub(super) fn clear(&mut self) {
         self.doubtful.clear();
     }

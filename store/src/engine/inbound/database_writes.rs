@@ -2,7 +2,8 @@
 //!
 //! An open database cannot be exchanged for a new file, so the changed pages are written into it. Until that has ended,
 //! the engine must not read or place the file, nor remove the staged version that is the source. Afterwards a second
-//! job *restores* the former version in that staged file, for the history.
+//! job *restores* the former version in that staged file, for the history, by writing the overwritten pages back. The
+//! file is renamed for that, so `reads` need not know it.
 
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ impl WriteTarget {
     }
 
     /// Whether a later row of the database has the same owner and permissions. If not, a user has changed them during
-    /// the write, and the log's attributes must not overwrite that.
+    /// the write, and the log's attributes must not overwrite that. A file that has vanished gets no attributes either.
     pub(super) fn has_rights_of(&self, later: &Placed) -> bool {
         self.row.seen.as_ref().zip(later.seen.as_ref()).is_some_and(|(then, now)| {
             then.stat.ids() == now.stat.ids() && then.attributes().has_rights_of(&now.attributes())
@@ -68,7 +69,8 @@ impl DatabaseWrites {
         self.restoring.push((former, job));
     }
 
-    /// Removes a write that has ended, waiting up to `patience` for each.
+    /// Removes a write that has ended, waiting up to `patience` for each. A pass does not wait. A stop waits without
+    /// limit, so that the last checkpoint has the row.
     pub(super) fn take_ended(&mut self, patience: Duration) -> Option<(WriteTarget, WriteResult)> {
         take_done(&mut self.running, patience)
     }

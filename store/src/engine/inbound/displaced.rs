@@ -42,7 +42,8 @@ pub(super) fn writers(dir: &Dir, name: &Name) -> Writers {
         Ok(Lease::Unknown) | Err(FolderError::Other { .. } | FolderError::Unstable(_)) => {
             Writers::Unknown
         }
-        // Otherwise the file is gone or is no regular file, or the daemon may never open it, so waiting would not help.
+        // Otherwise the file is gone or is no regular file, or the daemon lacks the permission to open it. That does
+        // not pass, so no later test could tell more, and the file is taken to have no writer.
         Ok(Lease::Idle) | Err(_) => Writers::None,
     }
 }
@@ -81,7 +82,8 @@ pub(super) fn stat_if_closed_with(
     content.names(&data?).then_some(stat)
 }
 
-/// Whether a displaced file was replaced because the disk could not read it.
+/// Whether a displaced file was replaced because the disk could not read it. The scrub gives such a file the marker
+/// `UNREADABLE` as its content. Read errors are then expected, and must not keep it in quarantine for ever.
 pub(super) fn was_unreadable(row: &Placed) -> bool {
     let body = row.base.as_ref().map(|base| &base.view.body);
     matches!(body, Some(Body::File { content: UNREADABLE, .. }))

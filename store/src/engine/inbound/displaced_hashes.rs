@@ -47,7 +47,8 @@ pub(super) enum Hashed {
 
 impl DisplacedHashes {
     /// Compares the next part of a file with these contents. If its `stat` has changed, the part that was hashed may
-    /// have been written since, so this starts over.
+    /// have been written since, so this starts over. `contents` counts only at such a start. A version that the log
+    /// gets meanwhile is missed, which at worst makes a needless conflict copy.
     pub(super) fn step(
         &mut self,
         id: LocalId,

@@ -35,7 +35,8 @@ impl Engine {
         // A user here may be between the two renames of `mv site old; mv new site`.
         self.await_swap(parent, record)?;
         let dir = self.dir_step(parent)?;
-        // An SQLite connection may have made an empty file at this name. That file must be filled and not replaced.
+        // An SQLite connection may have made an empty file at this name. That file must be filled and not replaced: the
+        // connection keeps its inode, and would damage a database that took the name.
         if self.fill_empty_file(parent, &dir, id, record)? {
             return Ok(());
         }
@@ -45,7 +46,8 @@ impl Engine {
             && self.lacks_bytes(id)?
         {
             // The file that has the name keeps it until the content is here, or the name would be empty for the whole
-            // transfer. Staging starts the fetch, and fails with the reason to wait.
+            // transfer. Staging starts the fetch, and fails with the reason to wait. It succeeds if the bytes have just
+            // come. `expose_new` then stages the file again.
             let staged = self.stage_new(id, record)?;
             self.unstage(&staged);
         }
@@ -129,7 +131,8 @@ impl Engine {
                 as_made = as_made.placed_with(wanted, &self.as_held(&wanted.xattrs));
             }
             *seen = self.seen(stat, as_made.body.clone(), Some(&as_made));
-            // The content is known, so the first scan need not read the file back.
+            // The first scan of a run reads all recently changed files again (*racy* ones). If that scan is still to
+            // come here, it can skip this file, whose content is known.
             self.lifecycle.racy.was_placed(local, &stat);
         }
         // The next checkpoint syncs it.
@@ -154,6 +157,7 @@ impl Engine {
 
     /// Exchanges the file of a row for a new version.
     pub(super) fn exchange(&mut self, local: LocalId, id: FileId, record: &Record) -> Placing<()> {
+        // These two tests are only defensive: the caller has just compared the row's file with its base.
         let Some(row) = self.row(local)? else { return Ok(()) };
         let (Some(old_seen), Some(old_base)) = (row.seen.clone(), row.base.clone()) else {
             return Ok(());
@@ -166,8 +170,10 @@ impl Engine {
             .stage_any(id, record)
             .inspect_err(|why| self.offer_as_basis(why, &old_base, record))?;
         if old_seen.owner.is_some() {
-            // If the log has no owner, this one was restored away, set aside or found at an adoption. The new version
-            // must not inherit it: it belongs to the daemon's user, as on the other nodes.
+            // The row has an owner. If the log has none, a restore has removed it there, or it is a local one that was
+            // set aside or found when the node joined. The new version must not inherit it: it belongs to the daemon's
+            // user, as on the other nodes. If neither row nor log has an owner, the log never set one, and the file
+            // keeps the one that it has on this host.
             properties.owner.get_or_insert(staged.stat.ids());
         }
         let ready = self
@@ -175,6 +181,8 @@ impl Engine {
             .and_then(|()| {
                 self.keep_long_lists(&mut staged, &dir, &row.name, &old_seen, record, &properties)
             })
+            // An unreported `chmod` or `chown` would go to the history with the old file and never be sent, since the
+            // look after the exchange finds only new content.
             .and_then(|()| self.check_before_replacing(&dir, row.parent, &row.name, &old_seen));
         if let Err(error) = ready {
             return self.not_exposed(&staged, error, row.parent, &row.name);
@@ -228,6 +236,8 @@ impl Engine {
             view: View { place: place.unwrap_or(old_base.view.place), ..old_base.view },
             ..old_base
         };
+        // True for a database with a write-ahead log that cannot go to the history like any other file: it went to
+        // quarantine with that log, or was deleted.
         if !self.retire_database(local, database, &displaced, &out, Some(&base))? {
             self.retire(&displaced, &out, Some(base), written)?;
         }

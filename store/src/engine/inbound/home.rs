@@ -69,7 +69,8 @@ impl Engine {
     /// Remembers the directories that a change deletes, as long as a home may lead through them.
     pub(super) fn note_deleted_directories(&mut self, touched: &[Touched]) {
         let DeletedDirectories(deleted) = &mut self.inbound.deleted_directories;
-        // From that level on the history has them, and with nothing in quarantine no home is asked for.
+        // From that level on the history has them, and with nothing in quarantine no home is asked for. A file whose
+        // directory is forgotten, here or at a restart, and is not in the history either, goes to `LOST_AND_FOUND`.
         if self.index.level() >= Level::LISTS || self.pending.quarantined().next().is_none() {
             return deleted.clear();
         }
@@ -152,6 +153,8 @@ impl Engine {
         for (mut at, name) in self.former_places(row)? {
             let mut missing = Vec::new();
             while missing.len() < DEPTH_MAX {
+                // The other kind of trace is a directory of which the history knows only the path. It has no id to look
+                // up.
                 if let Trace::File(id) = at
                     && let Some(top) = existing(id)?
                 {
@@ -173,7 +176,7 @@ impl Engine {
     /// displaced file, which a new version or a deletion took out of the folder, prefers the place where its user
     /// edited it, unless that directory is gone and the file lives on in another.
     fn former_places(&self, row: &Placed) -> Result<Vec<(Trace, Name)>, Fatal> {
-        // If the base is lost, the name in quarantine may still tell the file.
+        // If the base is lost, the name in quarantine may still tell the file, since it contains the file's id.
         let Some(file) = row.base.as_ref().map(|base| base.id).or_else(|| former_file(&row.name))
         else {
             return Ok(Vec::new());
@@ -183,6 +186,7 @@ impl Engine {
         if let Some(base) = &row.base
             // The base of an evicted file, which only waits for its name, has its place in quarantine.
             && row.is_displaced()
+            // A base has no parent if the log did not have the directory, so there is nothing to climb from.
             && let Some(parent) = base.view.place.parent
             // Otherwise a deleted directory would be made again, for an edit that belongs beside the moved file.
             && (self.is_logged_directory(parent)? || self.index.record(file)?.is_none())

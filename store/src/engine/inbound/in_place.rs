@@ -33,8 +33,8 @@ const PATIENCE: Duration = Duration::from_millis(100);
 
 impl Engine {
     /// Writes a new database into the empty file that a connection has made at its name. That file is not in the log,
-    /// because it was never closed. Returns false if this is not such a case, and the file is to be placed like any
-    /// other.
+    /// because it was never closed. Ordinary placing would wait for the name as long as the connection is open. Returns
+    /// false if this is not such a case, and the file is to be placed like any other.
     pub(super) fn fill_empty_file(
         &mut self,
         parent: LocalId,
@@ -67,12 +67,15 @@ impl Engine {
             stamp,
             version: Some(version),
             now_ms,
+            // To linger is to wait briefly for a moment without connections, for an exchange. None is wanted here.
             may_linger: false,
         };
         // Whoever has the file open gets the content, so it must have been closed to the same users.
         let has_same_rights = stamp.database.ids() == staged.stat.ids()
             && stamp.database.masked_mode() == staged.stat.masked_mode();
         let cleared = has_same_rights.then(|| DatabasePlacer::new(now_ms).attempt(&attempt));
+        // Only `Locked` allows the write. `Alone` means that no program has the file open, and `None` that it is no
+        // database.
         let Some(Ok(Some(Cleared::Locked(locked)))) = cleared else {
             self.unstage(&staged);
             // Only what passes by itself is waited for. In any other case, as without a connection, ordinary placing
@@ -157,6 +160,8 @@ impl Engine {
             Ok(written) => written,
             Err(why) => {
                 self.unstage(staged);
+                // SQLite's journal protects the write: the next connection finds one of the two versions whole. The
+                // file waits and is tried again.
                 return Err(self.database_write_failed(*id, why)?.into());
             }
         };
@@ -164,6 +169,7 @@ impl Engine {
             self.unstage(staged);
             return Err(WaitReason::Retry.into());
         };
+        // What was noted about this database, such as its copies and its wait for this version, is outdated.
         self.databases.forget(local);
         if let (Some(seen), Some(base)) = (&mut row.seen, &mut row.base) {
             seen.stat = stat;
@@ -187,6 +193,7 @@ impl Engine {
         // The row is in the journal before the database is released, and programs can commit to it again.
         self.flush_journal()?;
         self.keep_former_version(written, staged);
+        // Nothing was renamed. This only tells the content worker that the fetched content is used up.
         self.exposed_now(staged, *id, record);
         placed
     }

@@ -16,10 +16,11 @@ use crate::engine::inbound::spool::Spool;
 const INCOMING_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Small contents in memory until their files are placed, up to a bound. The rest is written to the spool during a
-/// start, and to staging otherwise. Those of a large cut of a service all go to the spool.
+/// start, and to staging otherwise. Those of a large cut of a service all go to the spool. In both cases they are very
+/// many, and a file for each would be slow.
 ///
-/// Contents that staging refuses stay here beyond the bound, and the engine takes no more entries until they are
-/// written: the log is the only other place that has them, and a checkpoint is about to truncate it.
+/// Contents that staging refuses stay here beyond the bound, and the disk counts as full until they are written: the
+/// log is the only other place that has them, and a checkpoint is about to truncate it.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Incoming {
     /// At most one content for each file: only its newest version is placed.
@@ -72,7 +73,8 @@ impl Incoming {
         (*found == content).then_some(data.as_slice())
     }
 
-    /// Takes out the bytes of a file if they are this content.
+    /// Takes out the bytes of a file if they are this content. Bytes that the spool cannot read are dropped too, and
+    /// `None` is returned.
     pub(in crate::engine) fn take(&mut self, id: FileId, content: ContentId) -> Option<Vec<u8>> {
         if self.spool.has(id, content) {
             let data = self.spool.read(id, content);

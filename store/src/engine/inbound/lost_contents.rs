@@ -1,9 +1,10 @@
 //! Ends the wait for contents that no member has any more.
 //!
 //! Such a content has a file in the log and bytes on no node. This happens when a file is deleted on all nodes before
-//! one of them replicated it, and the log then rejects the deletion. A node that waits for the content would wait for
-//! ever. So it asks all members, more than once. When no member has the content, an older version here becomes the
-//! current one; if there is none, the file is deleted from the log.
+//! one of them replicated it, and the deletion then does not take effect in the log. A node that waits for the content
+//! would wait for ever. So it asks all members, at least twice. Each has to answer each time, so a host that is down
+//! puts the verdict off. When no member has the content, an older version here becomes the current one; if there is
+//! none, the file is deleted from the log.
 //!
 //! A wrong verdict destroys data. So wherever a node is in doubt, it answers that it has the content, or not at all.
 
@@ -36,11 +37,13 @@ const FILES_MAX: usize = 4_096;
 impl Engine {
     /// Asks all members for missing contents, and ends the wait for those that are lost.
     pub(in crate::engine) fn search_contents(&mut self) -> Result<(), Fatal> {
+        // This judges the last search, which began while `knows_contents` held. It acts only on files that still wait.
         self.end_lost_contents()?;
         if self.clock.now_ms < self.inbound.content_search.next_ms || !self.knows_contents() {
             return Ok(());
         }
         self.inbound.content_search.next_ms = self.clock.now_ms + ASK_MS;
+        // These are the contents whose fetch has found no reachable node that has them.
         let missing: Vec<_> = self.contents.transfers.missing().collect();
         let mut contents = BTreeSet::new();
         for content in missing {
@@ -53,6 +56,7 @@ impl Engine {
             }
         }
         if contents.is_empty() {
+            // A content that is missing again later starts with a count of zero.
             self.inbound.content_search.clear();
             return Ok(());
         }
@@ -129,7 +133,8 @@ impl Engine {
         let Some(row) = self.row(local)? else { return Ok(false) };
         let is_unread = row.seen.as_ref().is_some_and(|seen| seen.body.is_none());
         // While work is pending for the row, such as a look or a rename, the disk may have other bytes than the row
-        // says. If those are the last copy, a denial would get the file reverted or deleted on all nodes.
+        // says. If those are the last copy, a denial would get the file reverted or deleted on all nodes. The wait for
+        // the content itself is no pending work of the row, so it does not prevent the verdict.
         let is_open = self.pending.is_unsettled(local);
         Ok(row.content() == Some(content) || is_unread || is_open)
     }
@@ -171,7 +176,8 @@ impl Engine {
     }
 
     /// Proposes to delete a file whose content is lost. The deletion names the lost version, so a newer one wins over
-    /// it. It goes the way of a client's write, but nobody waits for the answer.
+    /// it. It goes the way of a client's write, but nobody waits for the answer. Each search proposes it at most once,
+    /// and a second deletion has no effect.
     fn give_up_file(&mut self, id: FileId, record: Record) {
         let reply = Box::new(|answer| log::debug!("event=file_given_up answer={answer:?}"));
         let request = Request { query: Query::Status, freshness: Freshness::Local, reply };
@@ -185,12 +191,14 @@ impl Engine {
         let (Some(base), Some(record)) = (&mut row.base, self.index.record(id)?) else {
             return Ok(false);
         };
-        // The file is gone here, or not read yet.
+        // The file is gone here, or has become unread since the search began. If it stays unread, `may_have` keeps the
+        // content out of the next search.
         if row.seen.as_ref().is_none_or(|seen| seen.body.is_none()) {
             return Ok(false);
         }
         // With the lost version as its base, the file on this disk counts as an edit of it, and is sent without a
-        // conflict.
+        // conflict. Place and attributes of the base stay, so that the log's rename or `chmod` is still placed here and
+        // not undone.
         let agreed = self.agreed_of(&record);
         base.view.body = agreed.view.body;
         base.version = agreed.version;

@@ -136,7 +136,8 @@ pub(super) struct Inbound {
     /// Versions that this run has placed.
     pub(super) placed_count: u64,
     tried_count: u64,
-    /// New files that were tried since placing last checked for space.
+    /// New files that were tried since placing last checked for space. To save work, only every few of them are
+    /// checked.
     unchecked_files: u64,
     pub(super) swaps: Swaps,
     content_search: ContentSearch,
@@ -151,7 +152,7 @@ impl Inbound {
     }
 
     /// Whether another thread is writing a version into this file. Its bytes are a mixture then, and must neither be
-    /// sent as an edit nor be read as a version.
+    /// sent as an edit nor be read as a version. The file is known by its inode, since the write changes its times.
     pub(super) fn writes_to(&self, stat: &Stat) -> bool {
         self.database_writes.writes_to(stat) || self.patch_writes.writes_to(stat)
     }

@@ -18,8 +18,9 @@ pub(in crate::engine) struct Swaps {
     /// Names from which a user has renamed a directory, each with its parent and the time; the latest first. For a
     /// moment no directory from the log is placed there, or the user's second rename would fail or go into it.
     vacant: VecDeque<(LocalId, Name, u64)>,
-    /// A new directory of this disk that cannot be merged into the one that gets its name. It is proposed as a conflict
-    /// copy, instead of waiting for a merge.
+    /// A new directory of this disk that cannot be merged into the one that gets its name, because both have a file of
+    /// one name, for example, or more users could read its files. It is proposed as a conflict copy, instead of waiting
+    /// for a merge. One slot is enough: a directory that loses it is noted again when placing is retried.
     pub(super) clashing: Option<LocalId>,
 }
 

@@ -17,7 +17,8 @@ use crate::placed::{LocalId, Seen};
 
 impl Engine {
     /// Places the earlier changes of files in a directory that the log has moved. Returns whether a deleted file is
-    /// still there, so that the move has to wait. Other changes may need the directory in its new place.
+    /// still there, so that the move has to wait. An edit or a move that has failed does not hold it up: it may need
+    /// the directory in its new place, and each would wait for the other.
     pub(super) fn has_to_be_emptied(&mut self, id: FileId) -> Result<bool, Fatal> {
         // The directory itself is one of the unplaced files. If it is alone, there is nothing to wait for.
         if self.inbound.unplaced.all().len() < 2 {
@@ -35,6 +36,7 @@ impl Engine {
         }
         let mut has_deleted = false;
         for (below, file) in self.behind_below(local)? {
+            // `record.changed` is the directory's last entry, which is the move or a later one.
             let is_earlier =
                 self.inbound.unplaced.since_of(file).is_some_and(|since| since <= record.changed);
             // A later change keeps its turn. Only files are tried: those in a subdirectory are in this list themselves.
@@ -57,6 +59,8 @@ impl Engine {
         seen: &Seen,
         wanted: &Attributes,
     ) -> Result<bool, Fatal> {
+        // If the disk could not store a mode, `attributes` reports the log's. Who can read the directory depends on the
+        // real one.
         let shown = Attributes { mode: seen.stat.mode, ..seen.attributes() };
         // `may_open` is true for more rights of group or others, another owner, or other access lists. A change that
         // only closes the directory must not wait: that would leave its files readable for longer.
@@ -99,8 +103,8 @@ impl Engine {
         Ok(found)
     }
 
-    /// The file of a row, if the log has deleted, moved or changed it and work is pending for it. So nothing waits
-    /// for a file that stays as it is, such as an ignored one.
+    /// The file of a row, if the log has deleted, moved or changed it and work is pending for it. So nothing waits for
+    /// a file that stays as it is, such as an ignored one. A change of attributes alone does not count.
     fn behind(&self, id: LocalId) -> Result<Option<FileId>, Fatal> {
         // A file that is gone from the disk shows nothing, and the log has no change for one without a base.
         let Some(base) = self.row(id)?.filter(|row| row.seen.is_some()).and_then(|row| row.base)

@@ -27,7 +27,7 @@ pub(in crate::engine) fn temporary_name(file: FileId) -> Name {
     Name::made(format!("{TEMPORARY_PREFIX}{file}"))
 }
 
-/// The file that has this as its temporary name.
+/// The file that has this as its temporary name. An id is printed as three numbers with dots.
 pub(in crate::engine) fn file_of_temporary(name: &Name) -> Option<FileId> {
     parse_file_id(str::from_utf8(name.as_bytes()).ok()?.strip_prefix(TEMPORARY_PREFIX)?.split('.'))
 }
@@ -54,6 +54,7 @@ impl Engine {
         {
             // If this fails, the next sweep tries again.
             let _ = or_waits(self.relocate(id, &Record { name: temporary_name(file), ..record }))?;
+            // The watcher has seen nothing below the directory while it was away.
             self.ask_rescan(id)?;
         }
         Ok(())
@@ -90,11 +91,13 @@ impl Engine {
         let Some(seen) = &row.seen else { return Ok(()) };
         match self.look(row.parent, &row.name) {
             Found::Absent => self.gone_at(row.parent, &row.name),
-            // Another file has its name, so the directory is gone.
+            // Another file has its name, so the directory is gone. For the row of a file, another inode may be its next
+            // version, which only the watcher can read.
             Found::Present(now) if row.is_seen_directory() && !now.same_inode(&seen.stat) => {
                 self.vanished(id)
             }
-            // A directory has no content to read, so its metadata and attributes are the whole answer.
+            // A directory has no content to read, so its metadata and attributes are the whole answer. Its `body` is
+            // missing while it counts as unread.
             Found::Present(now) if row.is_seen_directory() && seen.body.is_none() => {
                 let seen =
                     self.seen_again(row.parent, &row.name, now, Some(Body::Directory), seen)?;
@@ -110,6 +113,7 @@ impl Engine {
     /// to be placed and has no local work pending, and no look below is open. Its removal can wait for that. Otherwise
     /// it has to go back into the folder.
     pub(super) fn is_being_emptied(&self, directory: LocalId) -> Result<bool, Fatal> {
+        // No row is left, so what keeps the directory is unknown to the engine, and only the watcher can report it.
         let Some((_, child)) = self.tables()?.children(directory, None, 1)?.pop() else {
             return Ok(false);
         };

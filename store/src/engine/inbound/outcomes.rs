@@ -49,17 +49,21 @@ impl Engine {
         match flight {
             Flight::Row(ProposedRow { id, facts, .. }) => {
                 self.pending.land(*id);
-                // The log has it, but the file that a program wrote may not be on the disk yet.
+                // The log has it, but the file that a program wrote may not be on the disk yet. The next checkpoint
+                // syncs it.
                 self.lifecycle.unsynced.insert(*id);
                 // A row with several operations has them one after another.
                 if whole.last().is_none_or(|(last, _)| last != id) {
                     whole.push((*id, facts.clone()));
                 }
             }
+            // Only the rename was sent, because another row needed the name. The content follows later, so no flush is
+            // satisfied yet, and being queued again is no repeat.
             Flight::Name(ProposedRow { id, .. }) => {
                 self.pending.land(*id);
                 names.push(*id);
             }
+            // No row waits for a client's write, or for a forgotten operation such as housekeeping or a part of a cut.
             Flight::Api(_) | Flight::Forgotten => {}
         }
     }
@@ -68,13 +72,18 @@ impl Engine {
     pub(super) fn settle_landed(&mut self) -> Result<(), Fatal> {
         let LandedRows { whole, names } = std::mem::take(&mut self.inbound.landed_rows);
         let landed: Vec<_> = whole.iter().map(|(id, _)| *id).collect();
-        // Flushes, and other changes that were ordered behind these rows, can go on.
+        // Flushes, and other changes that were ordered behind these rows, can go on. But a file that keeps changing is
+        // sent as a copy, a *snapshot*. One that began before a flush may lack writes, so that flush waits for the next
+        // version.
         let satisfies = |id, flush| self.contents.snapshots.satisfies_flush(id, flush);
         self.clients.barriers.flushes.landed(&landed, self.outbound.last_serial, satisfies);
         self.follow_landed(&landed)?;
         for (id, proposed) in whole {
+            // The databases of a service stop waiting for this file.
             self.landed_in_order(id);
+            // Changes that were saved after this large file stop waiting for it.
             self.large_file_landed(id);
+            // The offer of its content ends. The peers would otherwise keep that for a proposal that is over.
             self.settle_offer(id);
             // Comparing would queue it, only to be refused again.
             if self.pending.is_refused(id) {
@@ -91,7 +100,9 @@ impl Engine {
         for id in names {
             self.settle(id)?;
         }
+        // A row that changed in flight gets the place in the outbox of that moment, or later changes would overtake it.
         self.pending.take_reserved_places();
+        // That another host is the writer was this entry's answer, and must not be applied to later changes.
         self.writers.end_entry();
         Ok(())
     }
@@ -115,6 +126,8 @@ impl Engine {
             (OperationKind::Delete, _) | (OperationKind::Move, Outcome::Kept(_)) => {
                 // Another change won over the deletion, or over the rename to a backup: the file comes back as if it
                 // had never been here. The backup is a new file.
+                // The change that won may be an edit below a directory that a user here has renamed without seeing it.
+                // That is found by the base, which goes next.
                 self.edit_arrived(&row)?;
                 if let Some(base) = row.base.take() {
                     self.inbound.unplaced.insert(base.id);
@@ -166,12 +179,14 @@ impl Engine {
         let Some(body) = facts.body.clone() else { return Ok(()) };
 
         if let Some(base) = &mut row.base {
-            // Its time and mode lost with it: they are no edit of the winner.
+            // A superseded base is no version of the log, so the file is replaced and not sent again. Its time and mode
+            // lost with it: they are no edit of the winner.
             let view = View { body, attributes: facts.attributes.clone(), ..base.view.clone() };
             *base = Base::superseded(base.id, view);
         } else if self.row_of(winner)?.is_none() {
             // The file was new to the log, but its name was not: it is an old version of the file that has the name. If
-            // another row stands for that file, this one stays new, since a file of the log has only one row.
+            // another row stands for that file, this one stays new, since a file of the log has only one row. It is
+            // then proposed again, and `settle_landed` slows that down if it repeats.
             let attributes = facts.attributes.clone();
             let place = self.place_of_facts(facts)?;
             row.base = Some(Base::superseded(winner, View { body, attributes, place }));
@@ -214,7 +229,8 @@ impl Engine {
         }
         if self.successor_of(id, &row)? == Some(file) {
             // The log has merged this directory into one that was renamed to its name. That one is still elsewhere on
-            // this disk, and takes over the entries when it is placed.
+            // this disk, and takes over the entries when it is placed. Linked to the file, this row would take it from
+            // the row of that *successor*.
             row.base = None;
             self.inbound.unplaced.insert(file);
             return self.set_row(id, Some(&row));
@@ -335,11 +351,15 @@ impl Engine {
             row.base = Some(base);
             self.set_row(successor, Some(&row))?;
         }
+        // If the gone row is noted as a deleted ignore file, that note moves to the new row.
         self.inherit_rule_deletion(successor, gone);
+        // In a service's directory, a database may name the new file. The commit of the former one must not count for
+        // it.
         self.succeed(successor)?;
         self.take_over(gone, successor)?;
         if !self.is_no_directory(successor)? {
-            // It is another directory now, whose time the log needs.
+            // It is another directory now, or may be one. The time of a directory is sent separately, and only if it is
+            // noted.
             self.directory_proposed(successor);
         }
         self.inbound.unplaced.remove(file);
@@ -373,7 +393,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Queues again what was in flight and had no outcome.
+    /// Queues again what was in flight and had no outcome. A refused proposal is made anew under the same serial, so it
+    /// can have several *forms*. If an earlier form is committed after all, its outcomes do not fit the one in flight.
     pub(super) fn give_back_landed(&mut self, landed: Vec<Flight>) -> Result<(), Fatal> {
         for flight in landed {
             match flight {
@@ -411,6 +432,7 @@ fn displaced_by(record: &Record, row: &Placed) -> Option<Placed> {
 fn api_answer(index: Index, outcome: &Outcome) -> Answer {
     match outcome {
         Outcome::Refused(reason) => Answer::Refused(*reason),
+        // The log has kept a file that was to be deleted: a directory with entries, or a file with a newer version.
         Outcome::Kept(_) => Answer::Refused(Refusal::NotEmpty),
         Outcome::Changed => Answer::Changed,
         Outcome::Transacted => Answer::File(FileAnswer::Done(index)),

@@ -71,7 +71,8 @@ impl Engine {
     /// entry is applied, which would make a file that was placed look outdated.
     pub(in crate::engine) fn find_outdated(&mut self) -> Result<(), Fatal> {
         // Once the first scan is over, a local change always has pending work. Without any, no row has to be read.
-        // Before the node is live nothing is compared, and the folder is not reported to show any further entry.
+        // Before the node is live nothing is compared, and the folder is not reported to show any further entry. Going
+        // live compares all rows.
         let may_be_any =
             self.is_live() && (self.pending.ids().next().is_some() || !self.has_scanned());
         for (id, since) in self.inbound.unplaced.take_left() {

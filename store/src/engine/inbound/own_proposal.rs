@@ -66,6 +66,7 @@ impl Engine {
             return Ok(());
         }
         self.outbound.last_serial = serial;
+        // Otherwise the log would send the proposal again for ever.
         self.out.push_back(Outgoing::Log(Command::Settled(serial)));
         self.link_refused()?;
         if let Some(mut in_flight) = self.outbound.in_flight.take() {
@@ -73,6 +74,7 @@ impl Engine {
             // The writes of clients are done and must not be repeated. Their outcomes are unknown, and the clients are
             // told so.
             in_flight.forget_clients();
+            // A row that is gone is not in `missed`. Nothing is left to propose for it, so its flight just ends.
             let is_found =
                 |flight: &mut Flight| flight.row().is_some_and(|row| !missed.contains(&row.id));
             for flight in in_flight.flights.extract_if(.., is_found) {
@@ -82,13 +84,17 @@ impl Engine {
             self.give_back(in_flight)?;
             self.settle_landed()?;
         }
+        // The peers kept large contents in case a form of this proposal was committed. That is decided now.
         self.settle_undecided_offers();
+        // The state does not say which parts of a cut the log has taken, so the next cut compares everything again.
         self.give_up_sent_cuts();
         Ok(())
     }
 
-    /// Links the refused forms of the proposal whose serial is used now. A refused proposal is made anew under the same
-    /// serial, but one leader may commit what the next refuses. So any of the forms may be the one in the log.
+    /// Links the refused forms of the proposal whose serial is used now. A leader refuses a proposal whose large
+    /// contents are not on a majority of the present members, for example. It is then made anew under the same serial.
+    /// But it is sent again to each new leader, so a former leader may have appended the copy that it got. Any of the
+    /// forms may therefore be the one in the log.
     pub(super) fn link_refused(&mut self) -> Result<(), Fatal> {
         for note in std::mem::take(&mut self.outbound.refused) {
             // A new file that was deleted since has lost its row, but its deletion may have to be sent now. The row is
@@ -148,6 +154,7 @@ impl Engine {
             (OperationKind::Content, _) => return self.fate_of_content(sought),
             // The other kinds change a file of the log, which only the base can name.
             (_, None) => return Ok(None),
+            // A deletion that lost to an edit is proposed again. It names the former version, so it loses again.
             (OperationKind::Delete, Some(base)) => (self.index.record(base.id)?.is_none(), base.id),
             // The file may have moved on since, so it is enough that it has been at the place.
             (OperationKind::Move, Some(base)) => {
@@ -202,7 +209,7 @@ impl Engine {
         }
         if let Some(HistoryRow { file, version, reason, .. }) = self.old_version(sought, &files)? {
             return Ok(Some(match reason {
-                // It lost a conflict in which no copy is made.
+                // It lost a conflict in which no copy is made: in a git repository, or with too many copies.
                 Reason::Lost => Fate::Outcome(Outcome::History { winner: file }),
                 Reason::Replaced | Reason::Deleted => Fate::Displaced { file, version },
             }));

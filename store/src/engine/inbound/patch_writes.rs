@@ -38,7 +38,8 @@ pub(super) struct Built {
 /// What a file in staging is made from.
 #[derive(Debug)]
 pub(super) enum Start {
-    /// An empty file: every block is written from the patches.
+    /// An empty file: every block is read from the patch store, through the version's chain of patches. The job fails
+    /// if one cannot be read.
     Nothing,
     /// A copy of this file of the folder, which has that version.
     Live(LiveFile, OpenVersion),
@@ -64,7 +65,8 @@ pub(in crate::engine) struct PatchWrites {
 }
 
 impl PatchWrites {
-    /// Whether no file waits here to be placed, so that the engine needs no tick for it.
+    /// Whether no file waits here to be placed, so that the engine needs no tick for it. A verdict needs none: its row
+    /// waits for a look, which has a timer, and asks again then.
     pub(super) fn is_empty(&self) -> bool {
         self.in_place.is_empty() && self.building.is_empty() && self.built.is_empty()
     }
@@ -93,7 +95,8 @@ impl PatchWrites {
         self.building.insert(id, job);
     }
 
-    /// The next write in place that ends within this time.
+    /// The next write in place that ends within this time. Only a stop waits, so that the last checkpoint has the row
+    /// of the written file. A build changes no file of the folder, and is never waited for.
     pub(super) fn take_written(
         &mut self,
         patience: Duration,
@@ -127,7 +130,8 @@ pub(super) fn open_quietly(
     if !dir.look(name).is_surely(|now| now.same_to_ctime(expected)) {
         return None;
     }
-    // A program that has the file open would see half a version, and another hard link would change too.
+    // A program that has the file open would see half a version, and another hard link would change too. The test holds
+    // only for this moment. That no program opens the file later is the admin's word (`--no-readers`).
     if !dir.is_unshared(name) {
         return None;
     }

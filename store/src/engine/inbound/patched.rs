@@ -96,6 +96,8 @@ impl Engine {
     ) -> Placing<()> {
         let store = self.disk.history.patches().clone();
         // A patch leads from one version in the patch store to another. Small files travel whole, in the log.
+        // `row.content()` is what the disk has. The caller has found no local edit, and `open_quietly` checks for an
+        // unreported one.
         let from = large_content(&record.body)
             .and(row.content())
             .and_then(|present| store.open_version(present));
@@ -121,9 +123,11 @@ impl Engine {
             return Ok(());
         }
         let staging = self.shared_staging()?;
+        // The file is opened through a hard link under a scratch name in staging, so that the writes raise no events in
+        // the folder.
         let Some(file) = open_quietly(dir, &row.name, &seen.stat, &store.scratch(&staging)) else {
-            // The file is open, has a second hard link, or has changed since it was seen. If that lasts, it is replaced
-            // by a copy, so that a program which has it open keeps a whole version.
+            // The file is open, has changed since it was seen, or has a second hard link, whose file would change too.
+            // If that lasts, it is replaced by a copy, so that a program which has it open keeps a whole version.
             let since_ms =
                 *self.inbound.patch_writes.open_since_ms.entry(id).or_insert(self.clock.now_ms);
             return if self.clock.now_ms < since_ms + CLOSE_WAIT_MS {
@@ -233,7 +237,8 @@ impl Engine {
             && let Ok(Some(path)) = self.index.path_of(id)
         {
             // The hint goes once, ahead of the fetch. It names the version that is here, so that only the blocks that
-            // differ have to travel.
+            // differ have to travel. If the patch store lacks that one, the content worker reads the file at `path`.
+            // Without a hint it has nothing to compare with.
             let basis = row.and_then(|row| large_content(&row.base.as_ref()?.view.body));
             self.out.push_back(Outgoing::Content(ContentCommand::PatchHint(version, path, basis)));
         }
@@ -264,12 +269,15 @@ impl Engine {
     }
 
     /// Takes the results of the jobs that have ended, and goes on placing their files. It waits up to `patience` for
-    /// each write in place, and not at all for copies.
+    /// each write in place, and not at all for copies. Only a stop waits, so that the last checkpoint has the rows of
+    /// the written files.
     pub(in crate::engine) fn end_patch_jobs(&mut self, patience: Duration) -> Result<(), Fatal> {
         let mut ended = Vec::new();
         while let Some((id, target, result)) = self.inbound.patch_writes.take_written(patience) {
-            // Without room for the row, the version is recognised later, as after a kill.
+            // Without room for the row, the version is recognised later, as after a kill. `waits_for_space` is the
+            // result of the last check, and `is_short_of_space` below checks anew before more is written.
             if !self.waits_for_space() {
+                // The reason to wait can be dropped: the file is tried again, which finds it anew.
                 drop(or_waits(self.end_patch_in_place(id, &target, result))?);
                 ended.push(id);
             }
@@ -328,6 +336,7 @@ impl Engine {
             // The content is known, so the fresh modification time is no reason to read the whole file.
             self.lifecycle.racy.was_read(*local);
         }
+        // Also if a user may have written: with the former base, the patched blocks alone would count as an edit.
         base.view.body = record.body.clone();
         base.version = record.version.clone();
         // The time of the write is no edit.
@@ -344,6 +353,7 @@ impl Engine {
         if self.index.record(id)?.as_ref() == Some(record) {
             self.set_attributes(*local, record)?;
         }
+        // This writes the row to the journal of rows now, so that a start after a kill knows the version.
         Ok(self.flush_journal()?)
     }
 

@@ -64,8 +64,9 @@ impl Engine {
         self.flush_journal()
     }
 
-    /// Whether the disk is too full to place a file. A fresh check writes the journal too, so most new files rely on
-    /// the last result: they write the journal anyway, when they note the row that they are about to get.
+    /// Whether the disk is too full to place a file. A fresh check also writes the waiting notes to the journal of
+    /// rows, since only a refused write reveals a quota. To save that write, most new files rely on the last result:
+    /// they write the journal anyway, when they note the row that they are about to get.
     fn lacks_space_for(&mut self, id: FileId) -> Result<bool, Fatal> {
         self.inbound.unchecked_files += 1;
         // The count bounds what is written on an old result. A file that has a row is always checked afresh: a removal,
@@ -122,7 +123,8 @@ impl Engine {
             }
             self.try_place(id)?;
             if self.inbound.stuck.get(id) == Some(&WaitReason::Content(content)) {
-                // A file with the same content took it, and it is fetched again.
+                // The one copy in staging was renamed into the folder for an equal file. It is fetched again, and the
+                // rest would wait for it too.
                 break;
             }
         }
@@ -199,6 +201,8 @@ impl Engine {
             Err(refused @ WaitReason::Blocked(_)) => or_waits(self.place_in_closed(id, refused))?,
             placed => placed,
         };
+        // Changes that must not overtake a large file wait for this one only while it is its content that is missing.
+        // Behind a file that is blocked, they could wait for ever.
         self.note_content_wait(id, placed.as_ref().err())?;
         match placed {
             Ok(()) => {
@@ -241,11 +245,13 @@ impl Engine {
         if let Some(until_ms) = self.inbound.unplaced.rests_until_ms(id, self.clock.now_ms) {
             return Ok(Some(WaitReason::Repeats { until_ms }));
         }
-        // Some files must not appear before an earlier large file that is still on its way.
+        // Some files must not appear before an earlier large file that is still on its way: a symlink to it would lead
+        // nowhere, and a ref of git or an index would name what is missing.
         if let Some(reason) = self.waits_for_content(id)? {
             return Ok(Some(reason));
         }
-        // A directory must not take files that the log has deleted along to its new path.
+        // A directory must not take files that the log has deleted along to its new path, where more users may be able
+        // to read them.
         Ok(self.has_to_be_emptied(id)?.then_some(WaitReason::RemovalsFirst))
     }
 
@@ -302,7 +308,8 @@ impl Engine {
             return Ok(());
         }
         let Some(mut row) = self.row(local)? else { return Ok(()) };
-        // An evicted row without `seen` has lost its file, so there is nothing to bring back.
+        // A file is *evicted* to quarantine when another one needs its name before it can move. Without `seen` it is
+        // gone, so there is nothing to bring back.
         let is_evicted = row.state() == RowState::Evicted && row.seen.is_some();
         // An evicted file waits in quarantine for its name. If it is unedited and a directory replaces it, it need not
         // come back first. It is removed in quarantine instead, because its move could wait for ever, as explained
@@ -332,8 +339,9 @@ impl Engine {
                 if is_leaf && record.body == Body::Directory =>
             {
                 // A file becomes a directory under another name. Moving the file first could wait for ever: a deleted
-                // directory may have the new name, with entries that belong into this one. So the file is removed, and
-                // a new directory takes that one over.
+                // directory may have the new name, and keep it because the log has moved its entries into this one,
+                // which is still a file here. So the file is removed, and `place_new` reuses the deleted directory,
+                // with its entries, as the new one.
                 self.take_away(local)?;
                 if self.row_of(id)?.is_some() {
                     // It was not removed, and one file of the log cannot have two rows.
@@ -343,7 +351,8 @@ impl Engine {
             }
             Decision::Place(parts) if row.seen.is_some() => {
                 self.update_parts(local, id, record, parts)?;
-                // A user here may have renamed a directory above without having seen this version.
+                // A user here may have renamed a directory above without having seen this version. It is then noted for
+                // a conflict copy, or it could stay hidden in a backup such as `conf.bak/`.
                 Ok(self.edit_arrived(&row)?)
             }
             Decision::Place(_) => {
@@ -467,6 +476,7 @@ impl Engine {
         for id in missing.into_iter().rev() {
             match self.row_of(id)? {
                 // A user here has deleted it, and that awaits approval. Ordinary placing would wait for the decision.
+                // Only the directory is made again, and the deletions in it stay held.
                 Some(local) if self.pending.is_held(local) => self.revive(local, id)?,
                 _ => self.place_file(id)?,
             }
@@ -528,6 +538,7 @@ impl Engine {
                 // `NotDirectory` means that a file has its name there, which may be a user's, and so returns too.
                 let base = row.base.clone();
                 self.return_to_folder(local, row)?;
+                // The return has dropped the base. Without it, the directory would be sent as a new one.
                 Ok(self.keep_deleted(local, base)?)
             }
             Err(error @ FolderError::NotEmpty(_)) => {
@@ -554,6 +565,8 @@ impl Engine {
     fn take_away_file(&mut self, local: LocalId, row: Placed, dir: &Dir) -> Placing<()> {
         // The name says which file it was, in case this process ends before it is put into history.
         let out = displaced_name(&row);
+        // If nobody can have written the file, unexpected bytes are corruption, and `retire` must not send them as an
+        // edit. The ctime tells that, and the rename changes it.
         let written = self.was_written(local, &row, dir);
         // An SQLite database waits for its connections, and its side files leave with it.
         let database = self.hold_database(local, &row)?;
@@ -572,14 +585,17 @@ impl Engine {
         let body = if seen.stat.same_content_hint(&stat) { seen.body.clone() } else { None };
         let seen = Seen { body: None, ..seen };
         let seen = self.seen(stat, body, Some(&seen));
+        // True for a database with a write-ahead log that cannot go to the history like any other file: it went to
+        // quarantine with that log, or was deleted.
         if !self.retire_database(local, database, &out, &seen, row.base.as_ref())? {
             self.retire(&out, &seen, row.base, written)?;
         }
         Ok(())
     }
 
-    /// Removes a directory that is empty but for leftovers: disposable ignored files and dead sockets. At a level of
-    /// the cluster that does not protect ignored files yet, leftovers keep the directory.
+    /// Removes a directory that is empty but for leftovers: dead sockets, and ignored files that the rule
+    /// `ignored=disposable` gives up. `protects_ignored` only tests the level of the cluster. Below that level, all
+    /// nodes behave as version 0.2.0, where leftovers keep the directory.
     pub(super) fn remove_directory(
         &mut self,
         local: LocalId,
@@ -637,8 +653,8 @@ impl Engine {
         }
     }
 
-    /// A pipe, socket or device that has the name, or is left in the directory to be removed. Those are never touched,
-    /// so only the user can remove it.
+    /// A pipe, socket or device that has the name, or is left in the directory to be removed. Dead sockets were removed
+    /// before, where that is allowed. Only the user can remove what is left.
     fn special_in_the_way(
         &mut self,
         error: &FolderError,

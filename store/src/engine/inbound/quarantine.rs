@@ -1,7 +1,8 @@
 //! Decides what becomes of files that have left the folder: an old version goes to the history, an edit to the log.
 //!
-//! Until that is known, a file waits in *quarantine*, a directory beside the folder that the watcher does not see. The
-//! *sweep* visits its rows at each tick. There are two kinds:
+//! Until that is known, a file waits in *quarantine*, a directory beside the folder. The watcher reports writes to the
+//! files directly in it, but reads and lists nothing there. The *sweep* visits its rows at each tick. There are two
+//! kinds:
 //!
 //! - An *evicted* file belongs to the log and waits until its own name is free. Cycles of renames are resolved this
 //!   way. Its base says that it is in quarantine, so that comparing brings it back.
@@ -79,6 +80,8 @@ impl Engine {
                 return Ok(());
             }
             // Other bytes in a file that nobody wrote are corruption. As an edit, they would spread to all hosts.
+            // `keep_rotten` moves the file to the history under the hash that it has. It returns false if the bytes are
+            // the expected ones, or a program may have written them after all.
             _ if written == Written::No && self.keep_rotten(name, seen) => return Ok(()),
             // It may be an edit, may still get one, or the history has refused it.
             _ => {}
@@ -106,8 +109,9 @@ impl Engine {
             Ok(file) => file,
             // It may have a writer, and the sweep tries again.
             Err(FolderError::Other { .. } | FolderError::Unstable(_)) => return false,
-            // The daemon may not open it. A large file is judged by its metadata anyway, and that was as expected. A
-            // small one is not kept unread here, and is judged in quarantine.
+            // The daemon may not open it, so it cannot test for writers either, now or in quarantine. A large file is
+            // judged by its metadata anyway, and that was as expected. A small one is not kept unread here, and is
+            // judged in quarantine.
             Err(_) => return size > INLINE_BYTES_MAX && self.keep_in_history(name, content),
         };
         let Some(stat) = stat_if_closed_with(staging, name, &file, content, size) else {
@@ -187,7 +191,8 @@ impl Engine {
         row: Placed,
         kept: Name,
     ) -> Result<(), Fatal> {
-        // If another row comes to stand for its file, only the sweep takes it out of quarantine again.
+        // An outcome may link another row to this file of the log. Placing then follows that row, and only the sweep
+        // takes this one out of quarantine.
         self.pending.quarantine(id);
         self.set_row(id, Some(&evicted(row, kept)))
     }
@@ -224,7 +229,8 @@ impl Engine {
 
     /// Settles a row in quarantine as far as that is possible now.
     pub(in crate::engine) fn sweep_one(&mut self, id: LocalId, row: Placed) -> Result<(), Fatal> {
-        // The log has yet to decide about its edit, or has refused it. Either way this is the only copy.
+        // The log has yet to decide about its edit, or has refused it. Either way this is the only copy. A refusal ends
+        // when the row is next compared.
         if self.pending.is_in_flight(id) || self.pending.is_refused(id) {
             return Ok(());
         }
@@ -259,15 +265,18 @@ impl Engine {
         // since another inode makes it unread. Nor does a displaced directory, which is only emptied.
         if seen.stat.kind == Kind::Directory && !row.is_displaced() && !seen.stat.same_inode(&stat)
         {
-            // A user replaced it before a directory above left the folder. The row's own file is placed anew.
+            // A user replaced it unreported, and its parent then came to quarantine, where `hand_over` took it out by
+            // name. The row's own file is placed anew.
             return self.return_to_folder(id, row);
         }
-        // An SQLite database may have commits in its write-ahead log, which its own bytes do not show.
+        // An SQLite database may have commits in its write-ahead log, which its own bytes do not show. If so, or if it
+        // is in use, this keeps or returns it and is true. The steps below would take it for unedited.
         if self.sweep_database(id, &row, &stat)? {
             return Ok(());
         }
         // An outage has undone the move of this old version into the history. As an edit it would replace the current
-        // one.
+        // one. It is told from a real edit by its times: it was not written since the outage, and is a known version or
+        // a torn one.
         if self.is_left_by_outage(&row, stat)? {
             return self.finish_unread(id, row, stat);
         }
@@ -342,6 +351,7 @@ impl Engine {
         let Some(base) = &row.base else { return Ok(false) };
         let Some(record) = self.index.record(base.id)? else { return Ok(false) };
         let is_unread = row.seen.as_ref().is_some_and(|seen| seen.body.is_none());
+        // `is_hidden` says that its path in the log is ignored.
         if is_unread && self.is_hidden(base.id, &record)? {
             return Ok(false);
         }
@@ -349,6 +359,8 @@ impl Engine {
         if self.is_overdue(row) {
             self.inbound.unplaced.insert(base.id);
         }
+        // A directory's name may depend on a look of the watcher below it, which is impossible in quarantine. It then
+        // waits in the folder under a temporary name.
         self.bring_into_sight(id, base.id, record).map(|()| true)
     }
 
@@ -387,8 +399,9 @@ impl Engine {
         let Some(before) = content_before_save(&former_name(&row.name)) else {
             return self.is_content_known(body);
         };
-        // The name says that this is an old version, to which a program has written through a mount. That is an edit
-        // even if some other file has the same bytes, so only its former and its file's current content count as known.
+        // The name holds a hash only if this is an old version from the history, to which a program has written through
+        // a mount. That is an edit even if some other file has the same bytes, so only its former and its file's
+        // current content count as known.
         let agreed = former_file(&row.name).map_or(Ok(None), |id| self.index.record(id))?;
         Ok(row.content() == Some(before) || agreed.is_some_and(|agreed| agreed.body == *body))
     }
@@ -447,7 +460,9 @@ impl Engine {
         let done = match &seen.body {
             // The disk cannot return its bytes, so there is nothing to keep.
             Some(Body::File { content: UNREADABLE, .. }) => self.disk.quarantine.unlink(&row.name),
-            // A write that left size and time alone: the file is an edit after all.
+            // A write that left size and time alone: the file is an edit after all. Unlike in `retire`, nothing rules a
+            // write out here. Only small files are read for this. In quarantine, `look_again` marks the content as
+            // unknown, and the next sweep reads it.
             Some(Body::File { content, size })
                 if !verifies(&self.disk.quarantine, &row.name, *content, *size) =>
             {
@@ -484,6 +499,7 @@ impl Engine {
     /// from here, with its bytes in the log entry. Peers can pull a large one only from the folder.
     fn read_displaced(&mut self, id: LocalId, row: Placed, stat: Stat) -> Result<(), Fatal> {
         let body = match stat.kind {
+            // If the file system cannot tell, it is read now. `finish_displaced` still waits for a later write.
             Kind::File if writers(&self.disk.quarantine, &row.name) == Writers::Some => {
                 return self.keep(id, Quarantined::Writer);
             }
@@ -506,6 +522,7 @@ impl Engine {
                 Err(error @ FolderError::Other { .. }) => {
                     return self.keep(id, Quarantined::Failed(error.errno()));
                 }
+                // It has changed or grown during the reading. The next sweep tries again.
                 _ => return self.keep(id, Quarantined::Unexamined),
             },
             Kind::Symlink => match self.disk.quarantine.read_link(&row.name) {
@@ -573,6 +590,7 @@ impl Engine {
             .collect();
         match file.flatten().map(|file| self.inbound.hashes.step(id, &file, stat, &contents)) {
             Some(Hashed::InPart) => self.keep(id, Quarantined::Unexamined),
+            // With a known content it is no edit, and goes to the history.
             Some(Hashed::Known(body)) if known.contains(&body) => {
                 self.record_content(id, row, stat, body)
             }
@@ -601,6 +619,7 @@ impl Engine {
         if !self.may(Activity::Place) {
             return self.keep(id, Quarantined::Returning(None));
         }
+        // If either directory cannot be opened or listed, the next sweep tries again.
         let (Ok(from), Ok(to)) = (self.disk.quarantine.open_dir(&row.name), self.dir(into)) else {
             return Ok(());
         };
@@ -657,7 +676,7 @@ impl Engine {
             }
         }
         // The name is taken. A file of the log is evicted, and placing finds its name. Any other is named like a
-        // conflict copy.
+        // conflict copy. For a file of the log, that name would be sent as a user's rename.
         if let Some((id, row)) = &known
             && row.base.is_some()
         {

@@ -53,7 +53,8 @@ impl Engine {
         }
         let Some(base) = &row.base else {
             if row.seen.is_none() {
-                // Disk and log do not have it any more. Only rows below it are not settled yet.
+                // Disk and log do not have it any more. The row stays only as the parent of rows that are not settled
+                // yet, and the new row takes the name from it.
                 return Ok(None);
             }
             // A user's new file is proposed first, and the log resolves the conflict. Directories are simply merged.
@@ -74,7 +75,8 @@ impl Engine {
             return Ok(None);
         }
         if self.index.record(base.id)?.is_some() {
-            // The log has it at another path: it waits in quarantine until it is placed there.
+            // The log has it at another path: it waits in quarantine until it is placed there. An edit that is not read
+            // yet moves with the file, and is read once that is back in the folder.
             let id = base.id;
             self.evict(other, row)?;
             self.inbound.unplaced.insert(id);
@@ -112,18 +114,21 @@ impl Engine {
 
         let Agreed { mut view, version } = self.agreed_of(record);
         if let Some(former) = row.base.take() {
-            // It stood for another directory, which the log has deleted. The attributes of that one are no edit.
+            // It stood for another directory, which the log has deleted. The attributes of that one are no edit. With
+            // them in the base, the log's attributes count as the change, and are placed.
             view.attributes = former.view.attributes;
+            // The bases of its entries name the former directory, so they would look moved by a user.
             self.leave_to_log(local, former.id, Some(id))?;
         } else {
             // Neither is known to be older. Only rights that both have remain, and count as an edit of the agreed ones.
             self.close_as_joined(local, &mut row, &view.attributes);
         }
         row.base = Some(Base { id, view, version });
+        // The times of directories are replicated separately. This has the log's time set on the disk.
         self.directory_joined(local);
         // A zero time marks a directory that no node has sent itself. Its author is the node whose change needed it.
         if record.author == self.me && record.attributes.mtime == Time::default() {
-            // The log has made it as a missing parent, so only this disk has a time for it.
+            // The log has made it as a missing parent, so only this disk has a time for it, which is sent.
             self.directory_proposed(local);
         }
         // The log has the directory, so its creation need not be sent.
@@ -139,6 +144,7 @@ impl Engine {
         if self.is_suspect(&row) && self.path_of_row(local)?.is_some() {
             // A power outage may have damaged the file, and the rename would change the times by which that is judged.
             // So it waits until the watcher has read it, which is possible only in the folder.
+            // This returns the wait while the row is unread.
             self.decided(local, &row)?;
         }
         let dir = self.dir_step(row.parent)?;
@@ -156,10 +162,12 @@ impl Engine {
             return self.examine_and_wait(error, parent, &old);
         }
         let took = verify_rename(&self.disk.quarantine, &row.name, &dir, &before);
+        // The moved entry could not be examined, so the rename was undone, and the row is still right.
         if let Moved::Unknown(error) = took {
             return Err(WaitReason::Blocked(error).into());
         }
-        // A user had put another file at the name. It is back there, or goes beside it if the name is taken again.
+        // A user had put another file at the name. It is back there, unless the name is taken again (`Other`): then it
+        // goes beside it.
         if took != Moved::Expected {
             if took == Moved::Other {
                 self.give_back_stranger(&row.name, parent, &dir, &old)?;
@@ -167,12 +175,14 @@ impl Engine {
             self.ask_examine(parent, &old)?;
             return Err(WaitReason::Look(parent, old).into());
         }
-        // An edit that is under way must not be hidden by the rename, as in a backup.
+        // An edit that is under way follows the file. If the rename makes a backup such as `conf.bak`, nobody would
+        // look for it there, so it is noted for a conflict copy.
         if let Ok(quarantine) = self.dir(LocalId::QUARANTINE) {
             self.rename_followed(&before, &quarantine, &row.name)?;
         }
         self.set_row(local, Some(&row))?;
-        // If another row comes to stand for its file, only the sweep takes it out of quarantine again.
+        // An outcome may link another row to this file of the log. Placing then follows that row, and only the sweep
+        // takes this one out of quarantine.
         self.pending.quarantine(local);
         Ok(())
     }
@@ -226,6 +236,7 @@ impl Engine {
                 // The directory at the new name cannot go before this file is out of it.
                 self.evict(local, row.clone())?;
             }
+            // Without `wanted`, no directory is returned to join, so the wait here is only defensive.
             if let Some(other) = self.free_name(parent, &record.name, None)? {
                 return Err(WaitReason::Row(other).into());
             }
@@ -233,7 +244,8 @@ impl Engine {
             let Some(current) = self.row(local)? else { return Ok(()) };
             row = current;
             if record.body == Body::Directory {
-                // A deleted directory that is kept for its ignored files may still have the name.
+                // A deleted directory that is kept for its ignored files may still have the name. Its ignored files can
+                // follow into a new directory, but not into a file, which has to wait for a person.
                 self.move_kept_aside(parent, &record.name)?;
             }
             // The row of its directory shows a file or symlink by now, so there is nothing to rename it from.
@@ -262,6 +274,7 @@ impl Engine {
                 return self.examine_and_wait(error, parent, &record.name);
             }
             let took = verify_rename(&to, &record.name, &from, &row);
+            // The moved entry could not be examined, so the rename was undone, and the row is still right.
             if let Moved::Unknown(error) = took {
                 return Err(WaitReason::Blocked(error).into());
             }
@@ -269,7 +282,8 @@ impl Engine {
             // out.
             if took != Moved::Expected {
                 if row.parent == LocalId::QUARANTINE {
-                    // It is another file, of a user. The watcher does not report files in quarantine.
+                    // It is another file, of a user, that came to quarantine inside a directory and was set aside by
+                    // its name. The watcher does not examine files there, so it has to go back into the folder.
                     self.return_to_folder(local, row)?;
                 } else {
                     self.ask_examine(row.parent, &row.name)?;
@@ -282,7 +296,8 @@ impl Engine {
             if let Some(database) = database {
                 database.moved(&from, (&to, &record.name));
             }
-            // An edit that is under way must not be hidden by the rename, as in a backup.
+            // An edit that is under way follows the file. If the rename makes a backup such as `conf.bak`, nobody would
+            // look for it there, so it is noted for a conflict copy.
             self.rename_followed(&row, &to, &record.name)?;
             self.pending.release(local);
             row = moved;
@@ -312,6 +327,7 @@ impl Engine {
             let body = if is_same { seen.body.clone() } else { None };
             *seen = self.seen_again(parent, &row.name, stat, body, seen)?;
         }
+        // The next checkpoint syncs the rename, or a power outage could undo it and leave the row.
         self.lifecycle.unsynced.insert(local);
         self.set_row(local, Some(&row))?;
         // Other ignore rules may apply at the new path, also to the rows below.

@@ -70,12 +70,14 @@ impl Engine {
         returned
     }
 
-    /// The engine has given a directory another name, as a new one. If `base` is one that the log has deleted, it stays
-    /// deleted: only a new entry in it brings it back.
+    /// Gives a deleted directory its `base` back, after the engine has moved it and dropped that. Without a base it
+    /// would be sent as a new directory. With the base of a file that the log has deleted, comparing removes it, unless
+    /// a new entry brings it back. Callers pass only such a base.
     pub(super) fn keep_deleted(&mut self, id: LocalId, base: Option<Base>) -> Result<(), Fatal> {
         // A row that still has its base was not moved, as when its return has to wait, and stays as it is.
         let row = self.row(id)?.filter(|row| row.base.is_none());
         let Some((mut row, mut base)) = row.zip(base) else { return Ok(()) };
+        // The move was the engine's, and is no rename by a user.
         base.view.place = self.place_of(&row)?;
         row.base = Some(base);
         self.set_row(id, Some(&row))
@@ -88,7 +90,8 @@ impl Engine {
         to: &Station,
         name: &Name,
     ) -> Result<(), Fatal> {
-        // Such a name marks an old version, to which a program has written through a bind mount of the file.
+        // A former name that holds a hash marks an old version from the history, to which a program has written through
+        // a bind mount of the file.
         let is_from_history = content_before_save(&former_name(&row.name)).is_some();
         // The file of the log that this one is an edit of, if that is known.
         let file = match &row.base {
@@ -96,9 +99,9 @@ impl Engine {
             None if is_from_history => former_file(&row.name),
             None => None,
         };
-        // An edit wins over the deletion of its directory, and nothing is left there for it to conflict with. While the
-        // directory is in the log, the name may belong to the newer version. A file of unknown origin is not known to
-        // be an edit, so it never takes the plain name.
+        // `directory()` is `None` if the log has deleted the file's directory. An edit wins over that deletion, and
+        // nothing is left there for it to conflict with. While the directory is in the log, the name may belong to the
+        // newer version. A file of unknown origin is not known to be an edit, so it never takes the plain name.
         let keeps_name = file.is_some() && self.home_in_log(&row)?.directory().is_none();
         // This is remembered so that the log lists the new file as a conflict of the old one, which it can from this
         // level on. It is saved before the move, in case of a kill.
@@ -128,6 +131,7 @@ impl Engine {
         row.base = None;
         let is_special = row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Special);
         match to.row {
+            // The row gets the new name, and the watcher reads the file there.
             Some(parent) if !is_special => self.handed_over(Some((id, row)), parent, &name),
             // It is in an ignored directory, or is a pipe, socket or device. Those are not replicated, and have no
             // rows.
@@ -187,6 +191,7 @@ impl Engine {
                 Err(FolderError::Exists(_)) => {}
                 Err(error) => return Err(WaitReason::Blocked(error).into()),
             }
+            // A file or symlink has the name, or the directory cannot be opened. Either way the next name is tried.
             let Ok(dir) = above.dir.open_dir(&name) else { continue };
             let mode = dir.stat_self().map_err(WaitReason::Blocked)?.mode;
             let there = self.take_in(above, &name, Arc::new(dir))?;
@@ -263,7 +268,7 @@ impl Engine {
     }
 
     /// Moves a user's file that came into quarantine by mistake back into its directory, beside the file that has its
-    /// name now.
+    /// name now. It had taken the name of the file that a rename was meant to move.
     pub(in crate::engine) fn give_back_stranger(
         &mut self,
         kept: &Name,

@@ -52,7 +52,8 @@ impl Engine {
         self.inbound.incoming.remove(id);
         let has_room = self.inbound.incoming.has_room_for(data);
         // A start places nothing until it has read the log, so very many contents may pile up. A live node places its
-        // backlog before it applies more entries, so little exceeds the memory, and that is stashed.
+        // backlog before it applies more entries, so little exceeds the memory, and that is stashed. Placing takes such
+        // a copy, or `release_superseded` does if a newer version comes first.
         if !has_room && !self.is_live() && self.spool_incoming(id, *content, data) {
             return Ok(());
         }
@@ -159,6 +160,7 @@ impl Engine {
         {
             let content = *content;
             let author = self.me;
+            // This tells the content worker that the file under the whole name is gone.
             self.out.push_back(Outgoing::Content(ContentCommand::Adopted { content, author }));
         }
     }
@@ -174,7 +176,8 @@ impl Engine {
             return Err(FolderError::NoSpace(self.disk.staging.path().clone()));
         }
         match self.disk.staging.write_new(&name, new) {
-            // The name is the hash, so a file that is there has the same bytes. It has no row, so the next checkpoint
+            // The name is the hash, so a file that is there is taken to have the same bytes. If a power outage has
+            // emptied it, `stage_file` notices the size and fetches the content. It has no row, so the next checkpoint
             // has to sync everything before it drops the log.
             Ok(_) | Err(FolderError::Exists(_)) => {
                 self.lifecycle.unsynced.insert_all();
@@ -189,8 +192,9 @@ impl Engine {
         }
     }
 
-    /// Makes a record's file in staging, for a name in the folder that is free. No file of a user comes out in
-    /// exchange, so a content from memory needs no name by which a start could tell the two apart. This saves a rename.
+    /// Makes a record's file in staging, for a name in the folder that is free. For an exchange, the staged file is
+    /// renamed to a name with its id and hash, by which a start tells the new version from the user's file that came
+    /// out. Here none comes out, so a content from memory keeps its temporary name, which saves that rename.
     pub(super) fn stage_new(&mut self, id: FileId, record: &Record) -> Result<Staged, WaitReason> {
         let Body::File { content, .. } = record.body else { return self.stage_any(id, record) };
         let properties = self.properties_of(id, record)?;
@@ -224,7 +228,8 @@ impl Engine {
         made.and_then(|dir| {
             dir.set_own_user_attributes(&record.attributes.xattrs)?;
             let writable = properties.mode | OWNER_WRITES;
-            // It gets the log's time once it has its entries: it must not have shown that time without them.
+            // It gets the log's time later, once it has its entries. A program that caches listings by that time would
+            // otherwise keep the empty one.
             let mtime = dir.stat_self()?.mtime;
             let stat =
                 dir.set_own_properties(Properties { mode: writable, mtime, ..properties })?;
@@ -242,7 +247,8 @@ impl Engine {
         record: &Record,
     ) -> Stat {
         if let Some(content) = staged.taken {
-            // The content worker need not keep it any more.
+            // The content worker need not keep it any more. It counts the placed changes of each author against that
+            // node's offers, to know whether another offer needs a second copy.
             let author = record.author;
             self.out.push_back(Outgoing::Content(ContentCommand::Adopted { content, author }));
         }
@@ -250,6 +256,8 @@ impl Engine {
         if record.attributes.mode & OWNER_WRITES != 0 {
             return staged.stat;
         }
+        // Only the mode is to change, and the call below never sets the time of a directory. The owner stays as it was
+        // staged, with any group that it has inherited from its new directory.
         let owner = Some(staged.stat.ids());
         // The accounts were known when the directory was staged, in this pass, so this does not fail.
         let Ok(properties) = self.properties_of(id, record) else { return staged.stat };
@@ -262,14 +270,18 @@ impl Engine {
         }
     }
 
-    /// The user attributes that a file in staging has, of those with which it was made.
+    /// The extended attributes and access lists that a file in staging has. They are read back, because the disk may
+    /// not have stored all, and the row must show that or the lack would be sent as an edit.
     pub(in crate::engine) fn staged_xattrs(&mut self, staged: &Staged, wanted: &Xattrs) -> Xattrs {
         if wanted.is_empty() && !staged.has_users_attributes {
-            // Most files have none, which saves the system call.
+            // Most files have none, which saves the system call. `has_users_attributes` says that it has inherited some
+            // from the file that it replaces, which the log does not know.
             return Xattrs::default();
         }
         match self.disk.staging.user_attributes(&staged.name, &staged.stat) {
             Ok((found, _)) if !found.is_denied => {
+                // The lists get the log's form, with names for numbers. An account that was renamed on this host gets
+                // its name in `wanted`, or the new name would be sent as an edit.
                 let read = self.with_lists(found).kept.xattrs;
                 self.with_kept_names(read, wanted)
             }
@@ -296,6 +308,7 @@ impl Engine {
             return Err(WaitReason::Stranded);
         }
         match &record.body {
+            // Only defensive: `stage_any` makes directories itself.
             Body::Directory => Err(WaitReason::Retry),
             Body::Symlink { target } => self.stage_symlink(id, record, target),
             Body::File { content, size } => self.stage_file(id, record, *content, *size),
@@ -343,8 +356,9 @@ impl Engine {
             return self.write_staged(name, NewFile { bytes: &[], properties, xattrs });
         }
         let whole = whole_name(content);
-        // A version that is named by a tree is a service's file, and is built from patches under its whole name. If it
-        // is there already, built or fetched whole, another job would only copy it again.
+        // A version that is named by a tree of block hashes is a service's file, and is built from patches under its
+        // whole name. `stage_patched` returns a wait until it is there. If it is there already, built or fetched whole,
+        // another job would only copy it again.
         if content.is_tree() && !self.look_in_staging(content).surely_exists() {
             self.stage_patched(id, record, content, size)?;
         }

@@ -23,8 +23,8 @@ pub(in crate::engine) struct Staged {
     pub(super) taken: Option<ContentId>,
     /// The handle of a directory, by which it gets its final mode after the rename.
     pub(super) directory: Option<Dir>,
-    /// Whether it has user attributes or access lists that the log did not give it, so that they have to be read for
-    /// its row.
+    /// Whether it has user attributes or access lists that the log did not give it, inherited from the file that it
+    /// replaces, so that they have to be read for its row.
     pub(super) has_users_attributes: bool,
     /// Whether it has inherited an owner that a user has set, and that the watcher has not reported yet. Its row has to
     /// show that owner, so that the change is sent.
@@ -65,8 +65,8 @@ pub(in crate::engine) fn staged_file_name(
     Name::made(format!("{id}.{}.{short}", record.changed))
 }
 
-/// The name in staging of a file that was taken out of the folder. One that is not in the log gets a name that no
-/// start takes for a file of the log.
+/// The name in staging of a file that was taken out of the folder. The case without a base is only defensive: placing
+/// removes only files that have one.
 pub(super) fn displaced_name(row: &Placed) -> Name {
     let hash = row.content().map_or_else(String::new, |content| content.to_string());
     let short = hash.get(..16).unwrap_or("-");

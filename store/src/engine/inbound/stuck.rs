@@ -128,7 +128,7 @@ impl Stuck {
 
     /// Moves a waiting file to the end, because the log has changed it: its new version must not overtake earlier
     /// changes. That includes those which are applied and not tried yet, so it moves once more when it is tried. Until
-    /// then it holds up no repository.
+    /// then it holds up no repository: under its former place, the changes that are now ahead of it would wait for it.
     pub(in crate::engine) fn renew(&mut self, id: FileId) {
         self.release_repository(id);
         if let Some(place) = self.places.get_mut(&id) {
@@ -232,7 +232,8 @@ impl Stuck {
         next
     }
 
-    /// Whether a file that came before this one waits for a large file.
+    /// Whether a file that came before this one waits for another, large file. Files that wait for their own content do
+    /// not count: the caller asks `order.coming_in` about those.
     pub(in crate::engine) fn is_any_held_up_before(&self, id: FileId) -> bool {
         let place = self.place_of(id);
         [&self.together, &self.later].iter().any(|queue| queue.range(..place).next().is_some())

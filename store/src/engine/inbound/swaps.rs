@@ -141,8 +141,8 @@ impl Engine {
         Ok(if is_clashing || may_need_it {
             NewDirectory::Apart
         } else {
-            // Sent now, the log would take it for the successor, which has a row already. So it would stay new, and be
-            // sent again and again.
+            // Sent now, its creation would be answered with the directory that has the name in the log: the successor,
+            // which has a row already. So it would stay new, and be sent again and again.
             NewDirectory::Merged(successor)
         })
     }
@@ -168,7 +168,7 @@ impl Engine {
         }
         // With a base, the directory at the name is one that the log has deleted. The rule `follow` decides about its
         // ignored files. A merge would also part them from their pins, by which this host keeps them ignored after
-        // their rule has gone.
+        // their rule has gone. `has_pins` is true for any pin on this host, not only for one in this directory.
         let stays_apart = there.base.is_some()
             && (self.sightings.ignoring.has_pins() || self.holds_only_ignored(other, &there)?);
         // What a power outage has left is recognised only in its own directory. `Superseded` marks it as not to be
@@ -179,8 +179,13 @@ impl Engine {
             if stays_apart || is_left_by_outage { Fit::Never } else { self.fit(other, local)? };
         match fit {
             Fit::Now => {}
+            // The caller then finds the name taken. It waits for a new directory there, and for a deleted one until
+            // that is empty and removed. Each retry comes here again.
             Fit::Later => return Ok(None),
             Fit::Never => {
+                // `new_directory` then proposes a new directory as a conflict copy, which frees the name. If another
+                // clash takes the slot first, a retry sets it again. A deleted directory is left to the caller to
+                // remove.
                 self.inbound.swaps.clashing = Some(other);
                 return Ok(None);
             }
@@ -210,6 +215,7 @@ impl Engine {
             let _ = from.exchange(&row.name, &to, &record.name);
             return Err(WaitReason::Look(parent, record.name.clone()).into());
         }
+        // The successor may have been waiting in quarantine.
         self.pending.release(local);
         self.set_row(local, Some(&moved))?;
         self.move_entries(Some(other), &source, local, &target, MERGED_DEPTH_MAX)?;
@@ -218,6 +224,8 @@ impl Engine {
         } else if let Ok(name) = self.move_beside(&from, &row.name, parent, &to, &record.name) {
             // RACE: a program wrote to it meanwhile, or an entry could not be moved. The rest is replicated under a name
             // like that of a conflict copy.
+            // Its row has just lost its name to the successor's. Unless it is marked as found and gets a name again, it
+            // would count as deleted.
             self.pending.end_missing(other);
             self.tables()?.claim(other)?;
             let base = there.base.clone();

@@ -15,7 +15,8 @@ impl Engine {
         // retry.
         self.look_out_of_sight()?;
         self.retry_stuck()?;
-        // The cache is of use only while files wait. It must not keep the bytes of a file that is forgotten later.
+        // The cache of contents that several files share is of use only while files wait. Kept longer, it could hold a
+        // secret that `pickbox forget` is to destroy.
         if self.inbound.stuck.is_empty() && self.inbound.unplaced.is_empty() {
             self.inbound.repeated = RepeatedContents::default();
         }
@@ -23,7 +24,9 @@ impl Engine {
         self.search_contents()?;
         // The sweep visits only rows, so files in quarantine that have lost theirs get new ones first.
         self.claim_files()?;
-        // An edit that a rename took from its path is remembered until its program has closed the file.
+        // An edit that a rename took from its path is remembered until its program has closed the file, so that each of
+        // its commits can get a conflict copy there. If that never ended, later edits at the new path would get such
+        // copies too.
         self.check_unfinished_edits()?;
         self.sweep_quarantine()
     }
@@ -33,7 +36,8 @@ impl Engine {
         let timers = self.inbound.carried.check_ms().into_iter().chain(self.databases.deadline());
         // These are polled at every tick. Otherwise only work with a time of its own wakes the engine. Without the
         // polling, an idle node would never retry a stuck file, nor a file outside the folder that has no row and may
-        // be an edit. The results of writes on other threads have to be collected too.
+        // be an edit. The results of writes on other threads have to be collected too. Rows in quarantine and open
+        // looks are pending work, which asks for ticks itself (`Pending::waits_for_time`).
         let is_polling = !self.inbound.stuck.is_empty()
             || self.inbound.rowless_count() > 0
             || !self.inbound.database_writes.is_empty()

@@ -41,6 +41,7 @@ impl Engine {
                 self.claim_file(name)?;
             }
         }
+        // These are still in staging. If the disk refuses again, `quarantine_it` puts them back on the list.
         for (name, (seen, base)) in std::mem::take(&mut self.inbound.stranded) {
             self.quarantine_it(&name, seen, base)?;
         }
@@ -73,6 +74,7 @@ impl Engine {
                     ids.find(|content| self.is_content_known(&Body::File { size, content }))?;
                 Some(Body::File { size, content: known.unwrap_or(ids.sha256.into_id()) })
             }
+            // The sweep examines it itself, and returns it to the folder unless the log knows its content.
             None => None,
         };
         let id = self.rows.new_id();

@@ -50,7 +50,9 @@ impl Unplaced {
         self.waits_since(id, self.now);
     }
 
-    /// Adds a file that any earlier entry may have changed, so no further entry counts as placed before it is.
+    /// Adds a file of which nothing says which entry has outdated it, as when a host joins again with its old folder.
+    /// It waits since the first entry after `floor`, so that no further one counts as placed before it is. What was
+    /// reported is not taken back. A file that waits already keeps its index.
     pub(in crate::engine) fn insert_overdue(&mut self, id: FileId) {
         self.queue.insert(id);
         self.waits_since(id, self.now.min(self.floor.next()));

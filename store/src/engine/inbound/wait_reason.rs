@@ -46,7 +46,8 @@ pub(in crate::engine) enum WaitReason {
     Later(FileId),
     /// A large file that it leads to, as a symlink does, or that belongs to the same git repository. Placed first, it
     /// would point at something that is missing. A deletion or rename also waits for a large file that takes over its
-    /// name, and a deletion for a link that still leads to it. The awaited file is the one named here, or below it.
+    /// name, and a deletion for a link that still leads to it. The awaited file is the one named here, or below it. In
+    /// the last case that is the link.
     BehindLargeFile(FileId),
     /// This earlier file, because the rule `order=strict` applies to it.
     StrictOrder(FileId),
@@ -64,7 +65,8 @@ impl WaitReason {
     /// of the way, may end such a wait. Callers then ask for a scan, or evict files to break a cycle of renames. `Row`
     /// and `Look` may be links of such a cycle. After `Retry` or `Stranded` the file is still at its old place, where
     /// it may keep a deleted directory. A wait for a content or a program ends without these steps, and an eviction
-    /// would only hide the file meanwhile.
+    /// would only hide the file meanwhile. The same holds for `NameVacated`, which ends by time. `Blocked` is a
+    /// failure, which no scan ends. `evict_waiting_entries` tests for it, and for `DirectoryFirst`, by itself.
     pub(super) fn is_undecided(&self) -> bool {
         matches!(self, Self::Row(_) | Self::Look(..) | Self::Retry | Self::Stranded)
     }

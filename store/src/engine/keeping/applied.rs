@@ -34,8 +34,8 @@ impl Engine {
         pruned: &[HistoryRow],
     ) -> Result<(), Fatal> {
         for (op, outcome) in change.ops.iter().zip(outcomes) {
-            // An operation without effect makes no version. Its bytes would take room in the history, and no list of
-            // versions would lead to them.
+            // A refused transaction (`Not`) or other refused operation makes no version. Its bytes would take room in
+            // the history, and no list of versions would lead to them.
             if matches!(outcome, Outcome::Not(_) | Outcome::Refused(_)) {
                 continue;
             }
@@ -58,8 +58,9 @@ impl Engine {
                 self.note_displaced(touch);
             }
         }
-        // A node that was away may never have had the displaced versions.
+        // A node that was away may never have had the displaced versions. If so, it fetches them from the others.
         self.note_missed(change, touched)?;
+        // The status must not call the history complete for the time of the rows that have left the list.
         self.note_pruned(pruned)
     }
 
@@ -87,8 +88,9 @@ impl Engine {
     fn keep_put(&mut self, content: ContentId, size: u64) {
         let staging = &self.disk.staging;
         let history = &self.disk.history;
-        // With other nodes, those keep the version when they replace it. A spare copy is only a precaution, so it must
-        // not push real old versions out of the history (`has_room_for_spare`). And one copy is enough.
+        // With other nodes, the version is left to those, which keep it when they replace it. A spare copy is only a
+        // precaution, so it must not push real old versions out of the history (`has_room_for_spare`). And one copy is
+        // enough.
         if !self.peers().is_empty() || !history.has_room_for_spare(size) || history.has(content) {
             return;
         }

@@ -88,6 +88,8 @@ impl Engine {
         let small_files =
             if self.meta(PACKED_ROW)?.is_none() { Pass::After(None) } else { Pass::Done };
         let from = self.index.position().index;
+        // This drops the queue. The search begins again at the newest row, and finds what was missed after
+        // `missed_after`.
         self.keeping.backfill =
             Backfill { versions, missed_after, small_files, from, ..Backfill::default() };
         // From now on the status tells whether versions are missing. Else it could be OK for a tick before it does.
@@ -198,12 +200,14 @@ impl Engine {
         // The repair of a corrupt version can ask at any time. That needs the fetching, but no search of the past.
         if backfill.versions == Pass::Done {
             backfill.versions = Pass::Through;
+            // At zero the node would count as new, and as having missed every version.
             backfill.missed_after = self.index.position().index;
         }
     }
 
     /// Whether a returning node has missed a version. One that is still in its folder goes to the history from there.
-    /// One that it displaced itself was not missed: such versions are left to the other nodes.
+    /// One that it displaced itself was not missed by being away. A program here overwrote or deleted it, and a node
+    /// never fetches those versions back: the other nodes keep them.
     fn has_missed(&self, old: &HistoryRow) -> Result<bool, Fatal> {
         let is_here = self.base_of(old.file)?.is_some_and(|base| base.view.body == old.body);
         Ok(old.displaced_by != self.me && !is_here)
@@ -305,6 +309,7 @@ impl Engine {
                 && let Some(data) = self.whole_piece(content, size)?
             {
                 self.disk.history.pack(content, &data);
+                // This brings the next checkpoint nearer, as if the bytes had come in the log.
                 self.lifecycle.bytes_since_checkpoint += size;
             }
         }
@@ -324,7 +329,8 @@ impl Engine {
         let Backfill { versions, missed_after, wanted, .. } = &self.keeping.backfill;
         let is_new = *missed_after == Index::ZERO;
         // A new node may lack any version that its search has yet to reach. A returning one usually lacks none, and has
-        // the alarm only if it finds some.
+        // the alarm only if it finds some. `load_backfill` takes the first step at once, so its search does not stay at
+        // `After(None)`.
         let is_searching = is_new && matches!(versions, Pass::After(Some(_)));
         let is_at_work = is_searching || wanted.due_ms().is_some();
         is_at_work.then(|| {

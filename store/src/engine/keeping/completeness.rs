@@ -45,7 +45,8 @@ impl Engine {
     pub(super) fn search_gap(&mut self) -> Result<(), Fatal> {
         let Some((top, before, _)) = self.keeping.completeness.search.take() else { return Ok(()) };
         let state = &self.keeping.completeness;
-        // Only the newest gap matters, so the search ends at the known one, or at the rows that were checked before.
+        // Only the newest gap matters, so the search ends at the known one, or at the rows that were checked before. A
+        // known gap is not checked again. It is forgotten when the fetching of old versions ends, and at a restart.
         let bottom = state.checked.max(Index::new(state.gap.index));
         let mut rows = if top > bottom {
             self.index.history_before(Some(before), ROWS_PER_STEP)?
@@ -54,8 +55,9 @@ impl Engine {
         };
         rows.retain(|row| row.key.index > bottom);
         let mut next = rows.get(ROWS_PER_STEP - 1).map(|row| (top, row.key, row.wall_ms));
-        // A large file that a program here overwrote left no copy on this node. That is no gap while other nodes keep
-        // the version. In a cluster of one, no other node does.
+        // A large file that a program here overwrote or deleted left no copy on this node. The other nodes are expected
+        // to keep it, so no row that this node displaced counts as a gap; they are not asked. In a cluster of one,
+        // these rows count too.
         let is_alone = self.peers().is_empty();
         for row in rows.iter().filter(|row| is_alone || row.displaced_by != self.me) {
             if self.lacks_version(row)? {

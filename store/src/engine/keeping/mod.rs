@@ -45,8 +45,9 @@ pub(super) struct Keeping {
     /// For each snapshot with `--copy` whose contents are all here, by its index: the sync that makes them durable.
     /// Until it ends, the snapshot is not reported as whole.
     copy_syncs: BTreeMap<u64, SyncRequest>,
-    /// The pinned contents whose objects this run has found corrupt. Their loss is always reported, while that of a
-    /// file which was deleted on every host may be excused.
+    /// The pinned contents whose objects this run has found corrupt. Their loss always raises an alarm. Without this
+    /// set it could pass for that of a file which a clean-up job deleted on all hosts. No host could keep such a file,
+    /// so its loss raises none for a scheduled snapshot.
     corrupt: BTreeSet<ContentId>,
 }
 
@@ -57,6 +58,7 @@ impl Keeping {
     }
 
     /// Drops all findings, because another node's state has replaced the index. All contents are looked for again.
+    /// Which of them were found corrupt is forgotten, as at a restart.
     pub(super) fn start_over(&mut self) {
         *self = Self::default();
     }
@@ -79,7 +81,7 @@ struct PinAudit {
     /// no snapshot is known to be whole then.
     done: Option<Index>,
     /// The new snapshot for which the copies that exist already are being read. The pass waits for that, or it would
-    /// count a damaged copy as present.
+    /// count a damaged copy as present. Only a snapshot with `--copy` has this check, since it promises sound copies.
     verifying: Option<Index>,
 }
 

@@ -32,12 +32,15 @@ impl Engine {
     /// The periodic work. The index has just been committed, so other threads see the same pins.
     pub(in crate::engine) fn keeping_tick(&mut self) -> Result<(), Fatal> {
         if std::mem::take(&mut self.keeping.has_new_pins) {
+            // The history's count of pinned bytes, which the status shows, is outdated after a change of the snapshots.
             self.disk.history.request_recount();
         }
         // Until the log is applied, the index may lack snapshots, and a pinned content would be judged as unpinned.
         if !self.is_live() {
             return Ok(());
         }
+        // Two other parts use this tick: the search for the newest old version whose bytes are missing, and the
+        // fetching of versions from before this node joined, or from while it was away.
         self.search_gap()?;
         self.backfill_tick()?;
         // The history removes no recent object until it is told whether that is pinned (`settle`). Without snapshots,
@@ -45,6 +48,8 @@ impl Engine {
         // through the steps below, which drop them and end their fetches.
         if self.index.snapshots().all().is_empty() && self.keeping.wanted.due_ms().is_none() {
             self.keeping.audit.next = None;
+            // With no snapshot, the audit is complete. While `done` is `None`, the status would call no later snapshot
+            // whole.
             self.keeping.audit.done = Some(Index::ZERO);
             return self.disk.history.settle(|_| Ok(false));
         }
@@ -158,6 +163,7 @@ impl Engine {
             }
         };
         if self.keeping.audit.next.is_none() {
+            // The status may now call snapshots whole, except those with `--copy` that are newer than this pass.
             self.keeping.audit.done = Some(self.keeping.audit.copied.unwrap_or_default());
         }
         for (content, size) in contents {
@@ -189,10 +195,10 @@ impl Engine {
             }
             Lack::Uncopied
         } else if self.index.reader().holders(content)?.is_empty() {
-            // No file on this disk has it either. A node keeps each file that it removes for another one, so if the
-            // file was deleted, a program here did that. A content without a row counts as deleted, since a snapshot
-            // can outlast the list of versions. Only this kind of loss is excused in scheduled snapshots, and
-            // corruption must not pass for it.
+            // No file on this disk has it either: `holders` asks the rows, and `is_current` the log. A node keeps each
+            // file that it removes for another one, so if the file was deleted, a program here did that. A content
+            // without a row counts as deleted, since a snapshot can outlast the list of versions. Only this kind of
+            // loss is excused in scheduled snapshots, and corruption must not pass for it.
             let was_deleted =
                 claims.row_of(content)?.is_none_or(|row| row.reason == Reason::Deleted);
             if was_deleted && !self.keeping.corrupt.contains(&content) {
@@ -260,7 +266,8 @@ impl Engine {
         }
         let is_kept = self.disk.history.has(content);
         if is_kept {
-            // No log entry has these bytes, so the next checkpoint syncs them.
+            // No log entry has these bytes, so the next checkpoint syncs them. The one byte only says that a checkpoint
+            // is owed.
             self.lifecycle.unsynced.insert_all();
             self.lifecycle.bytes_since_checkpoint += 1;
         }
@@ -280,6 +287,8 @@ impl Engine {
         if self.keep_fetched(content)? {
             self.keeping.wanted.remove(content);
         } else {
+            // A file or a repair needs it first, or the move failed. It is looked for again later, and fetched anew if
+            // necessary.
             self.keeping.wanted.rest(content, None, self.clock.now_ms);
         }
         // With pins that are not committed yet, the old view would drop contents that are wanted.

@@ -42,7 +42,8 @@ impl Engine {
     }
 
     /// What this node lacks of each snapshot. The copies of a snapshot with `--copy` count only once they are durable,
-    /// so this asks the history for a sync when all are there.
+    /// so this asks the history for a sync when all are there. In a gap, `missing` contents are nowhere on this disk,
+    /// and `uncopied` ones are only in a current file. `lost` and `refused` are among those two.
     fn snapshot_gaps(&mut self) -> Vec<SnapshotGap> {
         let history = &self.disk.history;
         let checked = self.checked_index();
@@ -67,14 +68,16 @@ impl Engine {
             }
         }
         // Readers take the first gap of an index. Of two snapshots at one index, that must be the one with `--copy`.
+        // Otherwise its uncopied contents would not show, and `snapshot create --copy` would return too early.
         gaps.sort_by_key(|gap| (gap.index, std::cmp::Reverse(gap.uncopied)));
         gaps
     }
 
     /// Whether a snapshot needs a person, because no host has some of its contents.
     ///
-    /// A scheduled snapshot is excused if it lacks only files that were deleted here. A clean-up job that runs on all
-    /// hosts leaves no copy anywhere, and would raise the alarm for every such snapshot.
+    /// A scheduled snapshot is excused if it lacks only files that a program on this host deleted, so that they never
+    /// reached the history. A clean-up job that runs on all hosts leaves no copy anywhere, and would raise the alarm
+    /// for every such snapshot.
     ///
     /// A manual snapshot is not excused: a person made it, and may rely on restoring just those files. Only `lost`
     /// counts, since a content that is merely missing here is being fetched.
@@ -92,13 +95,15 @@ impl Engine {
     /// The entry up to which the contents of all snapshots have been looked for, so that no gap means a whole snapshot.
     fn checked_index(&self) -> u64 {
         let Some(done) = self.keeping.audit.done else { return 0 };
-        // A displaced content that was not looked for yet, or a small file without its copy, can belong to any
-        // snapshot. Until both are done, no snapshot may be called whole.
+        // A displaced content that was not looked for yet can belong to any snapshot. So can a small file that did not
+        // come through the log, and is not copied into the history yet (`has_packed`): overwriting it on all hosts
+        // would lose it. Until both are done, no snapshot may be called whole.
         if !self.keeping.wanted.unchecked.is_empty() || !self.keeping.backfill.has_packed() {
             return 0;
         }
         // Nothing is known of a snapshot with `--copy` that is newer than the last pass over all contents, nor of
-        // entries that the folder does not show yet.
+        // entries that the folder does not show yet. A newer snapshot without `--copy` needs no pass: its contents are
+        // current files, and each is checked when it is displaced.
         let snapshots = self.index.snapshots().all().iter();
         let uncopied = snapshots.filter(|snapshot| snapshot.is_copied && snapshot.index > done);
         uncopied.map(|snapshot| snapshot.index.get() - 1).fold(self.placed_index().get(), u64::min)

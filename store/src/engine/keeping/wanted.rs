@@ -110,7 +110,8 @@ impl WantedContents {
         self.fetching.len() < before
     }
 
-    /// Tries a content again later. Only failures of the same kind in a row add up, and `None` ends the count.
+    /// Tries a content again later. Only failures of the same kind in a row add up, and `None` ends the count. That is
+    /// for a content which only has to be checked again, such as one that is `Leaving`.
     pub(super) fn rest(&mut self, content: ContentId, failure: Option<FetchFailure>, now_ms: u64) {
         if let Some(wanted) = self.all.get_mut(&content) {
             // Otherwise an offline peer and one "nobody has it" would add up to a lost content, and raise a false
@@ -174,8 +175,8 @@ impl WantedContents {
                 // The bytes are on this disk, which is all that this snapshot needs.
                 Lack::Uncopied | Lack::Leaving => continue,
             }
-            // A single failure proves little: the file may have been between two places on a peer, and a full disk
-            // makes room.
+            // A single failure proves little: the file may have been between two places on a peer, and after a lack of
+            // space the history removes old versions to make room.
             match wanted.failed {
                 // A content that a current file has is not lost, even if its copy failed.
                 Some((FetchFailure::NobodyHasIt, 2..)) if wanted.lack != Lack::Uncopied => {

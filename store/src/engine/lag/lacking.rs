@@ -13,9 +13,10 @@ impl Lags {
     pub(in crate::engine) fn note_changes(&mut self, touched: &[Touched], view: &dyn LagView) {
         let now = view.now();
         for touch in touched {
-            // A file that still lacks an earlier change keeps that older entry, or a busy file that is never placed
-            // would show no lag. If it was placed meanwhile, its old entry is only a leftover. That is known only after
-            // the search.
+            // For a file that still lacks an earlier change, `insert` keeps that older entry, or a busy file that is
+            // never placed would show no lag. If it was placed meanwhile, its old entry is only a leftover. But until
+            // `review_lacking` has searched (`is_complete`), `lacks` may be false for a file that the start has yet to
+            // find.
             let was_placed = self.is_complete && !view.lacks(touch.id);
             for (directory, service) in &mut self.services {
                 // A rename concerns the services at both of its ends.
@@ -24,7 +25,8 @@ impl Lags {
                         service.lacking.remove(touch.id);
                     }
                     service.lacking.insert(touch.id, now.index);
-                    // Only the writer knows when the change was really made, and it corrects this time.
+                    // The first time is when the change was made, the second is the present. Only the writer knows the
+                    // first, and it corrects this guess.
                     service.timeline.note(now.index, now.ms, now.ms);
                 }
             }
@@ -35,8 +37,9 @@ impl Lags {
     /// searches for their files.
     pub(in crate::engine) fn review_lacking(&mut self, view: &dyn LagView) -> Result<(), Fatal> {
         if !self.is_complete {
-            // A search during the start would miss files, and is not repeated. The folder would then count as complete,
-            // and cuts could be turned on and delete those files on all hosts.
+            // A search during the start would miss files, and is not repeated. These sets also answer
+            // `has_all_files_of`, by which cuts are turned on. The first cut would then delete the missed files on all
+            // hosts.
             if !view.knows_all_lacking() {
                 return Ok(());
             }

@@ -43,7 +43,8 @@ pub(super) struct Lags {
     is_complete: bool,
     /// The unsent rows that have a version on its way.
     reads: BTreeMap<LocalId, VersionRead>,
-    /// The services of this writer, each with the start of its turn in milliseconds since 1970.
+    /// The services of this writer, each with the start of its turn in milliseconds since 1970. A turn is the time for
+    /// which one host is the writer. The watcher needs its start to tell which open files the service has written.
     own: Vec<(RelPath, u64)>,
 }
 
@@ -80,7 +81,8 @@ impl Lags {
             .map(|(_, service)| service)
     }
 
-    /// Takes up the services that the rules name now. Returns whether [`Self::own`] has changed.
+    /// Takes up the services that the rules name now. Returns whether [`Self::own`] has changed, which the caller has
+    /// to tell the watcher.
     pub(super) fn follow(&mut self, services: Vec<Service>, now: Moment) -> bool {
         let mut former = std::mem::take(&mut self.services);
         let mut own = Vec::new();
@@ -95,8 +97,8 @@ impl Lags {
             });
             let is_own = own_since_ms.is_some();
             if std::mem::replace(&mut service.is_own, is_own) != is_own {
-                // A writer and a standby measure different things, so nothing of the former role may linger: rows that
-                // were unsent in an earlier turn would give the next one a false lag.
+                // A writer and a standby measure different things: rows that were unsent in an earlier turn would give
+                // the next one a false lag. `timeline` and `lacking` stay, since they follow the log in either role.
                 service.unsent = Oldest::default();
                 service.verdict = LagVerdict::default();
             }

@@ -19,6 +19,7 @@ impl Lags {
         let mut all = Vec::new();
         for (directory, service) in &mut self.services {
             let mut own = service.progress(directory, self.is_complete, ages_max, view);
+            // A standby without a recent report, as when the writer is dead, judges by its own timeline alone.
             let writer = if service.is_own { None } else { view.report_of_writer(directory) };
             if writer.is_some_and(ServiceProgress::is_problem) {
                 // A standby cannot be ahead of a late writer. That is the writer's problem, and is not reported twice.
@@ -54,8 +55,9 @@ impl ServiceLag {
         view: &dyn LagView,
     ) -> ServiceProgress {
         let now = view.now();
-        // Until then the set is not cleaned either, so its oldest file may be placed already, and would give a false
-        // lag.
+        // `review_lacking` removes placed files from the set only once it is complete, so before that the oldest one
+        // could give a false lag. The report then shows no file as lacking. A takeover does not rely on that: it waits
+        // until the folder shows the log.
         let lacking = if is_complete { self.lacking.first() } else { None };
         // The folder shows all entries before the oldest one that it lacks.
         let shown_index = lacking.map_or(now.index, |(index, _)| index.saturating_sub(1));
@@ -64,7 +66,8 @@ impl ServiceLag {
             let of_rows = self.unsent.first().map(|(since_ms, _)| since_ms);
             of_rows.into_iter().chain(view.uncut_since_ms(directory)).min()
         } else if shown_index < self.began_index {
-            // The change is from before the timeline began, so it is at least that old.
+            // The timeline began when this run first saw the service. The change is from before that, so it is at least
+            // that old.
             Some(self.began_ms)
         } else {
             self.timeline.made_after(shown_index)

@@ -18,7 +18,7 @@ use crate::placed::LocalId;
 pub(super) struct VersionRead {
     /// The offer, if it is a snapshot.
     snapshot: Option<Ticket>,
-    /// It has all changes that were reported before this time.
+    /// When it was first seen on its way. That stands in for the time of its reading, which was somewhat earlier.
     at_ms: u64,
 }
 
@@ -43,13 +43,14 @@ impl Lags {
             return Ok(false);
         }
         let snapshot = match carrier {
-            // When the snapshot is dropped, the pending work need not change again. The row would then stay unsent for
-            // ever.
+            // The offer is over, but the file has yet to be compared with the copy. When the snapshot is dropped then,
+            // the pending work need not change again. Without another review, the row would stay unsent for ever.
             Carrier::EndedSnapshot => return Ok(true),
             Carrier::Snapshot(ticket) => Some(ticket),
             Carrier::Proposal => None,
             Carrier::NothingYet => {
-                // A version that was on its way is given up, so its time of reading means nothing any more.
+                // The row has a change, but no version is on its way. If one was, it is given up, and its time means
+                // nothing any more.
                 self.reads.remove(&id);
                 return Ok(false);
             }

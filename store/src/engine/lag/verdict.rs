@@ -1,8 +1,9 @@
 //! Decides whether the lag of a service, the age of its oldest change that is not replicated, is a problem.
 //!
 //! A lag rises and falls with each version of a large file, and the problem must not come and go with it. So it begins
-//! at the limit, but ends only well below: such a swinging lag keeps half of its peak, and `has_recovered` asks for
-//! less than that.
+//! at the limit, but ends only well below. When a version arrives, the oldest unsent change is one transfer old, and
+//! just before the next it is two. So such a lag keeps half of its peak, and `has_recovered` asks for less than a third
+//! of the limit.
 
 use pickbox_types::service_lag::has_recovered;
 

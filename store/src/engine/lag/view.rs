@@ -38,7 +38,8 @@ pub(in crate::engine) enum Carrier {
     Proposal,
     /// The offer of a *snapshot*: a copy of a file that keeps changing. Another ticket means a newer copy.
     Snapshot(Ticket),
-    /// A snapshot whose offer has ended. The row counts as unsent until the snapshot is dropped.
+    /// A snapshot whose offer has ended. The file may have later changes, so the row counts as unsent until it is
+    /// compared with the copy, and the snapshot is dropped.
     EndedSnapshot,
 }
 
@@ -65,7 +66,8 @@ pub(in crate::engine) trait LagView {
     fn uncut_since_ms(&self, directory: &RelPath) -> Option<u64>;
     /// How the cuts of a service that this host writes are getting on.
     fn cut_status(&self, directory: &RelPath) -> Option<CutStatus>;
-    /// Whether a directory is sent in cuts, and those may have patches. The manual then promises a shorter lag.
+    /// Whether a directory is sent in cuts, and those may have patches. The manual then promises a shorter lag, so a
+    /// lower limit decides whether the lag is a problem.
     fn sends_patches(&self, directory: &RelPath) -> bool;
     /// The last report of a service's writer, if it is recent. Only the writer knows when its changes were made.
     fn report_of_writer(&self, directory: &RelPath) -> Option<&ServiceProgress>;

@@ -32,7 +32,8 @@ impl Engine {
     pub(in crate::engine) fn has_adopted(&self) -> bool {
         // Large files are still being hashed. Other parts have files hashed too, which counts only during an adoption.
         let reading = self.lifecycle.adoption.is_some() && !self.lifecycle.reading.is_empty();
-        // Newer files are edits, and one that is written all the time would never let the adoption end.
+        // `delays_adoption` marks the looks at files from before the adoption. Newer files are edits, and one that is
+        // written all the time would never let the adoption end.
         let is_looked_at =
             self.has_scanned() && self.pending.looks().all(|(_, look)| !look.delays_adoption);
         // Files are passed over while an ignore file is being fetched, and are found by a walk afterwards.
@@ -64,7 +65,10 @@ impl Engine {
                 {
                     unread.push(path.clone());
                 }
+                // Both mean that another file system or subvolume begins at this path.
                 LeftOut::Beyond | LeftOut::Mounted => mounts.push(path.clone()),
+                // The other reasons are of entries that the walk has seen and that cannot be sent, such as a socket or
+                // a path that is too long.
                 _ => {}
             }
         }
@@ -75,7 +79,8 @@ impl Engine {
                 unread.push(point);
             }
         }
-        // A walk may be on its way through a directory that has just become readable.
+        // A walk may be on its way through a directory that has just become readable. `narrow_to` returns whether the
+        // adoption goes on for any path.
         Ok(!self.deletions.held.is_walking()
             && self.lifecycle.adoption.as_mut().is_some_and(|adoption| !adoption.narrow_to(unread)))
     }
@@ -87,6 +92,7 @@ impl Engine {
         else {
             return Ok(false);
         };
+        // A row without a path is below a directory in quarantine, and so at none of the paths that are left.
         Ok(self.own_path(row)?.is_none_or(|path| !adoption.covers(&path)))
     }
 
@@ -126,12 +132,15 @@ impl Engine {
                 let versions = self.versions_known(row, Some(there))?;
                 let known = versions.into_iter().find(|known| known.body == view.body);
                 return Ok(match known {
+                    // The file gets the base that it had, as if its row had survived. Without a known version, only a
+                    // superseded base keeps it from being sent.
                     Some(known) => Some(Base { id: there, view, version: known.version }),
                     None => self.is_outdated(row, &view)?.then(|| Base::superseded(there, view)),
                 });
             }
         }
-        // The log has deleted or moved what was at this path, so the entry is removed like a deleted file.
+        // The log has deleted or moved what was at this path, so the entry is removed like a deleted file. `deleted_id`
+        // is a made-up id that the log never has.
         if self.adopts_former()
             && (self.was_at_path(row, &view.body)? || self.is_outdated(row, &view)?)
         {
@@ -144,6 +153,9 @@ impl Engine {
     fn is_outdated(&self, row: &Placed, view: &View) -> Result<bool, Fatal> {
         let Some(path) = self.own_path(row)? else { return self.was_renamed(view) };
         let Some(seen) = &row.seen else { return Ok(false) };
+        // The *exact past* is the index's record of each recent change, with the former names of files. For older
+        // renames, `was_renamed` guesses by content and time. Both take the file for a user's copy if the folder has
+        // the renamed one too. By `stat`, the first sees whether an earlier adoption left both names.
         Ok(self.was_in_exact_past(&path, &view.body, &seen.stat)? || self.was_renamed(view)?)
     }
 
@@ -169,7 +181,8 @@ impl Engine {
     }
 
     /// Asks the content worker for the hash of a large file, by an offer whose majority is this node alone. A real
-    /// offer would make all other nodes copy a file that they probably have.
+    /// offer would make all other nodes copy a file that they probably have. Rows with a base come here too: files that
+    /// are read again after a start, and changes in the directory of another writer.
     pub(in crate::engine) fn hash_locally(
         &mut self,
         id: LocalId,
@@ -203,7 +216,8 @@ impl Engine {
         if let Some(base) = &row.base {
             return Ok(base.view.body != *body);
         }
-        // Only a file that was read for the adoption, and whose bytes the log has nowhere, has to be transferred.
+        // Only a file that was read for the adoption (`may_be_known`), and whose bytes the log has nowhere, has to be
+        // transferred at once. After false, the row keeps the hash and is compared as usual, so an edit is still sent.
         let seen = row.seen.clone().map(|seen| Seen { body: Some(body.clone()), ..seen });
         // One that `recognise` finds outdated is replaced or removed, so other nodes need not copy it either.
         Ok(self.may_be_known(id, row)?
@@ -273,8 +287,8 @@ impl Engine {
         Ok(known)
     }
 
-    /// Whether the log once had this body at the path of a row. The history of the first level has no directories, but
-    /// files below them.
+    /// Whether the log once had this body at the path of a row. Under the first version of the log's rules
+    /// (`Level::FIRST`), the history got no directories. So a directory counts if it has files from below it.
     fn was_at_path(&self, row: &Placed, body: &Body) -> Result<bool, Fatal> {
         if self.versions_known(row, None)?.iter().any(|known| known.body == *body) {
             return Ok(true);

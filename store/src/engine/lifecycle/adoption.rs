@@ -60,8 +60,8 @@ struct AdoptionNote {
 }
 
 /// When the last two adoptions of a former folder began. An adoption fetches the new name of a renamed file before it
-/// removes the old one. If a snapshot from that time is restored, the next adoption needs the earlier start to see that
-/// no user made the two names.
+/// removes the old one. If a snapshot from that time is restored, the next adoption finds both names. Without the
+/// earlier start it would take the old name for a user's copy, and send it to all nodes.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct FormerStarts {
     earlier: Option<Time>,
@@ -88,7 +88,8 @@ pub(in crate::engine) struct Adoption {
     earlier_start: Option<Time>,
     /// Once all else is adopted: the paths that could not be read, for which it goes on.
     unread: Option<Vec<RelPath>>,
-    /// The large files that were read, and are no versions of the log.
+    /// The large files that were read, and are no versions of the log. Without this note, they would be hashed again
+    /// and again instead of being offered.
     unknown: BTreeSet<LocalId>,
 }
 
@@ -137,7 +138,8 @@ impl Adoption {
         self.note.rule
     }
 
-    /// Changes the rule for this run. It is not stored, because the next run comes to the same result.
+    /// Changes the rule for this run: to `Merge`, once no file is left to ask about or to discard. It is not stored,
+    /// because the next run finds none either.
     pub(super) fn decide(&mut self, rule: ExistingFilesPolicy) {
         self.note.rule = rule;
     }
@@ -182,8 +184,10 @@ impl Adoption {
         was_there(stat, self.note.since)
     }
 
-    /// Whether the earlier adoption began after `older` was made, and before `newer` was. In a copy of the folder all
-    /// files are newer, so the order in which they were copied does not count.
+    /// Whether the earlier adoption began after `older` was made, and before `newer` was. These are a renamed file
+    /// under its old and its new name. If so, that adoption fetched the new name, and the old one is a leftover and no
+    /// user's copy. Comparing the two with each other would not do: in a copy of the folder, their ages only show the
+    /// order of copying.
     pub(super) fn earlier_began_between(&self, older: &Stat, newer: &Stat) -> bool {
         self.earlier_start.is_some_and(|start| was_there(older, start) && !was_there(newer, start))
     }

@@ -100,7 +100,8 @@ impl StateTransfer {
     }
 
     /// Whether the log is still kept for a snapshot that was taken when `begun_bytes` of entries were applied. The
-    /// limit keeps a slow receiver from filling this disk.
+    /// limit keeps a slow receiver from filling this disk. Past it the pages still go out, but the receiver may need a
+    /// newer state afterwards.
     fn holds_log_for(&self, begun_bytes: u64) -> bool {
         self.applied_bytes.saturating_sub(begun_bytes) <= HELD_LOG_BYTES_MAX
     }

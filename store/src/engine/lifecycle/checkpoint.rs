@@ -41,14 +41,15 @@ impl Engine {
     fn wants_checkpoint(&self) -> bool {
         // Only a checkpoint ends an open power outage.
         let changed = self.lifecycle.bytes_since_checkpoint > 0 || self.lifecycle.outage.is_some();
-        // On a full disk a checkpoint would write before it frees anything.
-        // While the start replays the log (not `is_live`), it is not known which files are still to be placed, so the
-        // floor could pass files that the disk lacks.
+        // On a full disk a checkpoint would write before it frees anything. `waits_for_space` is the result of the last
+        // check, which will do here: `seal` asks the file system again. While the start replays the log (not
+        // `is_live`), it is not known which files are still to be placed, so the floor could pass files that the disk
+        // lacks.
         let is_able = self.is_live() && !self.waits_for_space();
         self.lifecycle.checkpoint.running.is_none() && is_able && changed
     }
 
-    /// Asks for a checkpoint after this time. A later call replaces the request.
+    /// Asks for a checkpoint after this time. A later call replaces the request, even one for an earlier time.
     pub(in crate::engine) fn checkpoint_within(&mut self, ms: u64) {
         self.lifecycle.checkpoint.wanted_ms = Some(self.clock.now_ms + ms);
         self.lifecycle.bytes_since_checkpoint = self.lifecycle.bytes_since_checkpoint.max(1);
@@ -60,8 +61,9 @@ impl Engine {
         if !self.wants_checkpoint() || self.drains_spool() {
             return Ok(());
         }
-        // While a power outage is open, edits that are made while the daemon is down would count as damage. So it is
-        // closed as soon as it is repaired. After a failure that would mean a try at every tick.
+        // While a power outage is open, a user's change of a suspect file during a later stop of the daemon could count
+        // as damage, and be undone. So it is closed as soon as it is repaired. After a failure that would mean a try at
+        // every tick.
         let settled = self.lifecycle.outage.is_some()
             && !self.lifecycle.checkpoint.failed
             && self.is_outage_settled()?;
@@ -109,7 +111,8 @@ impl Engine {
     pub(in crate::engine) fn begin_checkpoint(&mut self) -> Result<Option<SyncJob>, Fatal> {
         // A tool such as `rsync -X` may have removed the attribute by which the next start recognises the folder.
         self.keep_mark();
-        // These notes serve only the repair after a power outage.
+        // These notes list the versions that this node had sent before a power outage made its rows forget them. They
+        // serve only the repair of that outage; a later one gets its own from the entries that it replays.
         if self.lifecycle.outage.is_none() {
             self.lifecycle.own_writes.clear();
         }
@@ -121,7 +124,9 @@ impl Engine {
         }
         self.lifecycle.checkpoint.running = Some(self.index.position());
         self.lifecycle.checkpoint.placed = self.placed_before();
-        // Both are decided now, since only what is done by now is covered by this sync.
+        // Both are decided now, since only what is done by now is covered by this sync. An *adoption* is the comparison
+        // of a folder without rows with the log. Its stored note may go only together with the durable rows, or the
+        // next start would send outdated files as edits.
         self.lifecycle.checkpoint.settles_outage =
             self.lifecycle.outage.is_some() && self.is_outage_settled()?;
         self.lifecycle.checkpoint.ends_adoption = self.conclude_adoption()?;
@@ -136,6 +141,8 @@ impl Engine {
         let ids: Vec<_> = self.lifecycle.checkpoint.syncing.rows.iter().copied().collect();
         let mut paths = Vec::with_capacity(ids.len());
         for id in ids {
+            // A row without a path is in quarantine, and is not synced. Nor is a file that is renamed before the syncer
+            // reaches it. Its row is listed again when it is placed, or its next change is committed.
             paths.extend(self.path_of_row(id)?);
         }
         Ok(Some(SyncJob::Files(paths)))
@@ -146,7 +153,8 @@ impl Engine {
     /// the position up to which all is synced now; `None` after a failure.
     fn catch_up_sync(&mut self, position: LogPosition) -> Result<Option<LogPosition>, Fatal> {
         // No entry came during the sync. What was placed meanwhile is of entries after `placed`, which stay above the
-        // floor.
+        // floor. `begin_checkpoint` has written their small contents to staging. A large file that a repair places is
+        // of an older entry, and was synced before it was placed (`is_below_floor`).
         if self.index.position() == position {
             return Ok(Some(position));
         }
@@ -193,6 +201,7 @@ impl Engine {
                 return self.start_sync();
             }
         }
+        // When the rounds are used up, this thread syncs all that is left, however much. Edits wait meanwhile.
         let Some(position) = self.catch_up_sync(position)? else { return Ok(()) };
         if !self.seal(position)? {
             self.lifecycle.bytes_since_checkpoint = self.lifecycle.bytes_since_checkpoint.max(1);
@@ -231,7 +240,8 @@ impl Engine {
             self.lifecycle.outage_span = None;
             self.lifecycle.unfound.clear();
         } else if let Some(Outage { time, .. }) = self.lifecycle.outage {
-            // Changes of checked files are edits again, even while other files are still suspect.
+            // Changes of checked files are edits again, even while other files are still suspect. With `since: None`,
+            // the next start searches for no further suspects, and takes only `left`.
             let left = self.lifecycle.suspects.iter().copied().collect();
             self.note_outage(Outage { since: None, time, left })?;
         }
@@ -239,6 +249,8 @@ impl Engine {
             self.drop_meta(ADOPTING_ROW)?;
             self.lifecycle.adoption = None;
         }
+        // If a new folder has got all its files, that is stored now that they are synced. A node that restarts without
+        // a majority could not find it out again, and would report its folder as incomplete.
         self.store_filling()?;
         // The index has the rows now, but only the journal has the proposal in flight.
         let flight = self.outbound.in_flight.take();
@@ -246,13 +258,16 @@ impl Engine {
         self.outbound.in_flight = flight;
         self.flush_journal()?;
         if !self.is_journal_written() {
-            // The former journal still has the note about the proposal.
+            // Only the former journal has the note about the proposal, so it must stay. What has changed above does no
+            // harm: the files are synced, the log keeps its entries, and a crash goes back to the last checkpoint.
             return Ok(false);
         }
-        // The entries from which these two could be rebuilt are about to be dropped.
+        // The list of changes that clients follow, and the count by which mass overwrites are held, could be rebuilt
+        // only from the entries that are about to be dropped.
         self.save_changes()?;
         self.save_overwrites()?;
-        // So are the entries with the small old versions that the history has packed.
+        // So are the entries with the small old versions that the history has packed. A failure is only logged, since
+        // it costs just this node's copies of old versions.
         self.disk.history.sync_packs();
         // By the stamp, a later start notices a disk snapshot from before this checkpoint.
         self.advance_stamp()?;
@@ -288,6 +303,8 @@ impl Engine {
             log::error!("event=checkpoint_failed error=\"{why}\"");
             return Ok(false);
         }
+        // This sets the log's time on the directories that are due, and notes that. Without the note, the next start
+        // would undo a `touch` of a directory that a user makes while the daemon is down.
         self.settle_directory_times()?;
         // With this, the next start does not take a reboot for a power outage.
         self.set_meta("mark", b"clean")?;

@@ -46,7 +46,7 @@ impl Unsynced {
         self.rows = BTreeSet::new();
     }
 
-    /// Removes a row whose file was deleted.
+    /// Removes a row whose file was deleted. The deletion itself is synced through the row of its directory.
     pub(in crate::engine) fn remove(&mut self, id: LocalId) {
         self.rows.remove(&id);
     }
@@ -80,7 +80,8 @@ pub(in crate::engine) struct CheckpointState {
     /// Whether the last checkpoint failed. Then the next one waits the full interval, so that a failing disk is not
     /// tried at every tick.
     pub(super) failed: bool,
-    /// Whether all damage of a power outage was repaired when this checkpoint began.
+    /// Whether all damage of a power outage was repaired when this checkpoint began. A later repair is not part of its
+    /// sync, so another outage could undo it.
     pub(super) settles_outage: bool,
     /// Whether all existing files were adopted when this checkpoint began.
     pub(super) ends_adoption: bool,
@@ -95,13 +96,15 @@ pub(in crate::engine) struct CheckpointState {
 }
 
 impl CheckpointState {
-    /// Whether the syncer gets one more round for the files that were placed during the last one.
+    /// Whether the syncer gets one more round for the files that were placed during the last one. If not, the engine
+    /// syncs them on its own thread.
     pub(super) fn takes_round(&mut self) -> bool {
         self.rounds = self.rounds.saturating_add(1);
         self.rounds <= ROUNDS_MAX
     }
 
-    /// When a checkpoint is due after `bytes` of entries; `None` if nothing has changed.
+    /// When a checkpoint is due after `bytes` of entries; `None` if nothing has changed. So whoever sets `wanted_ms`
+    /// also makes `bytes` at least 1.
     pub(super) fn due_ms(&self, bytes: u64) -> Option<u64> {
         let early_ms = if bytes >= CHECKPOINT_LOG_BYTES { Some(0) } else { self.wanted_ms };
         let early_ms = if self.failed { u64::MAX } else { early_ms.unwrap_or(u64::MAX) };

@@ -37,10 +37,13 @@ impl Engine {
             && self.has_scanned()
             && !self.awaits_adoption_decision()
         {
+            // The scan ends only after this run's opening entry is applied, so the index has all earlier entries.
             self.lifecycle.filling = Filling::Until(self.index.position().index);
         }
         let Filling::Until(last) = self.lifecycle.filling else { return Ok(()) };
         let progress = self.folder_progress()?;
+        // The other answers are "not yet" and "not until a person helps". With either, the folder is incomplete,
+        // however long that lasts.
         if self.shows(&mut WaitGoal::new(last, RelPath::root()), progress)? == Shown::Yes {
             self.lifecycle.filling = Filling::Ending;
             // This asks for a checkpoint, which stores the end even if no entry follows.
@@ -63,6 +66,7 @@ impl Engine {
         match self.lifecycle.filling {
             _ if self.disk.standing == Standing::Gone => FolderCondition::Missing,
             Filling::Starting | Filling::Until(_) => FolderCondition::Incomplete,
+            // The files are there. A crash before the end is stored only repeats the filling.
             Filling::Ending | Filling::Over => FolderCondition::Filled,
         }
     }

@@ -31,7 +31,9 @@ impl Engine {
     /// Whether the proposal that creates the file of a row marks it as a first file.
     pub(in crate::engine) fn is_first_file(&self, row: &Placed) -> bool {
         let known = self.lifecycle.first_files_before.zip(row.seen.as_ref());
-        // Lower levels of the log's rules have no such note. A row with a base was in the log before.
+        // Lower levels of the log's rules have no such note. A row with a base was in the log before. `was_there` goes
+        // by the birth time, so a file that was edited since still counts; without birth times, it goes by the change
+        // time.
         self.index.level() >= Level::UNTRACK
             && row.base.is_none()
             && known.is_some_and(|(since, seen)| was_there(&seen.stat, since))
@@ -39,8 +41,9 @@ impl Engine {
 
     /// Ends the notes when all first files are in the log. An old file that turns up later was moved in by a user.
     pub(in crate::engine) fn end_first_files(&mut self) -> Result<(), Fatal> {
-        // A first file may still wait in the outbox, for its transfer, for the scan, or for an operator's decision.
-        // Sent after the end, it would have no note, and an undo would delete it.
+        // A first file may still wait in the outbox, for its transfer, to be found and read (`has_adopted`), or for an
+        // operator's choice between `--merge` and `--discard-local`. Sent after the end, it would have no note, and an
+        // undo would delete it. A file that is left out, such as an unreadable one, is not waited for.
         if self.lifecycle.first_files_before.is_some()
             && self.pending.queued_count() == 0
             && !self.pending.has_offers()

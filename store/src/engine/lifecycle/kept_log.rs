@@ -76,7 +76,8 @@ impl Engine {
         }
     }
 
-    /// Repeats the last release, which the log ignores while its own copy of those entries is not durable.
+    /// Repeats the last release, which the log ignores while its own copy of those entries is not durable. The disks of
+    /// a majority of others suffice to commit an entry. The erasure of contents calls this until they are gone.
     pub(in crate::engine) fn release_log_again(&mut self) {
         self.out.push_back(Outgoing::Log(Command::Checkpoint(self.lifecycle.kept_log.released)));
     }

@@ -20,8 +20,9 @@ const MOVING: &str = "store.new";
 pub(in crate::engine) const INDEX: &str = "index.redb";
 
 /// Moves the index and the journals to `lost/store`, in place of a former state there. The move is durable when it
-/// returns. Call it before the new identity is written and never after: an index created since would replace the former
-/// one. It may be called again any number of times, also after a crash. An index that no engine has used is not kept.
+/// returns. Call it before the node's new identity is written and never after: from then on it works with a new index,
+/// which would replace the former one here. It may be called again any number of times, also after a crash. An index
+/// that no engine has used is deleted if a former state is kept already.
 ///
 /// A node with a former state adopts its folder as its own: files that equal a known version are no edits (see
 /// docs/internals/decisions/readmission.md).
@@ -32,7 +33,8 @@ pub fn set_aside(state: &StateDir) -> Result<(), FolderError> {
     set_aside_by_steps(state, &mut || Ok(()))
 }
 
-/// Whether there is a former state.
+/// Whether there is a former state, even a half moved one. It shows that the node was admitted anew, so the folder is
+/// adopted as its own.
 pub(in crate::engine) fn was_set_aside(state: &StateDir) -> Result<bool, FolderError> {
     let lost = match state.dir()?.open_dir(&Name::made(LOST.into())) {
         Err(FolderError::Absent(_)) => return Ok(false),
@@ -42,7 +44,8 @@ pub(in crate::engine) fn was_set_aside(state: &StateDir) -> Result<bool, FolderE
 }
 
 /// Whether the former state is one that an engine has worked with, so that the state directory is not a new one. An
-/// engine begins by creating a journal.
+/// engine begins by creating a journal. If so, the node still has its *pins*, the names that stay ignored without a
+/// rule. If not, the start assumes that they are lost, which is the cautious side.
 pub(in crate::engine) fn has_used_state(state: &StateDir) -> Result<bool, FolderError> {
     let kept = state
         .dir()?

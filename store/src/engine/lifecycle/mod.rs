@@ -72,20 +72,22 @@ pub(super) enum StartPhase {
     /// The log is applied up to the opening entry of this run. Disk and log are not compared yet.
     #[default]
     Replaying,
-    /// Disk and log are compared, but the first scan of the folder is not complete.
+    /// Disk and log are compared, but the first scan of the folder is not complete. `is_live` holds from here on.
     Scanning,
-    /// The first scan is complete.
+    /// The first scan is complete: `has_scanned`.
     Live,
 }
 
-/// How far the first filling of the folder is.
+/// How far the first filling of the folder is. Until it ends, the node reports its folder as incomplete, so that a load
+/// balancer sends no requests to this host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Filling {
     /// The node has not caught up and compared its folder yet.
     Starting,
     /// The files up to this entry are on their way.
     Until(Index),
-    /// It is over, but the index does not say so yet: that waits for the next checkpoint.
+    /// It is over, but the index does not say so yet: that waits for the next checkpoint, which syncs the files.
+    /// Otherwise a power outage could leave a folder that lacks files and counts as filled.
     Ending,
     /// It is over.
     #[default]
@@ -113,7 +115,8 @@ pub(super) struct Lifecycle {
     pub(super) racy: RacyFiles,
     /// Files whose last change was surely no write, so that the next run need not read them again.
     pub(super) explained: ExplainedChanges,
-    /// When this run began, if the last one ended by a power outage. An empty file with an older change time may be damaged.
+    /// When this run began, if the last one ended by a power outage. An empty file with an older change time may be
+    /// damaged: file systems can keep a new name and lose its bytes.
     outage_time: Option<Time>,
     /// A power outage whose damage is not repaired yet.
     pub(super) outage: Option<Outage>,

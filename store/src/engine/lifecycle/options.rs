@@ -29,9 +29,9 @@ pub struct EngineOptions {
     pub state: StateDir,
     /// The store of old versions.
     pub history: Arc<HistoryStore>,
-    /// The cluster, which is part of the mark on the folder.
+    /// The cluster. It is part of the *mark*, the extended attribute by which a start recognises this node's folder.
     pub cluster: ClusterId,
-    /// Which folders are accepted.
+    /// Whether another folder than that of the last run is accepted, such as a copy or an empty mount point.
     pub folder_rule: FolderRule,
     /// What happens to existing files at a join.
     pub existing_files: ExistingFilesPolicy,

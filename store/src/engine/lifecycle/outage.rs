@@ -11,7 +11,7 @@ pub(in crate::engine) struct Outage {
     /// Files that the log changed after this entry are *suspect*: they may be damaged. `None` once a checkpoint has put
     /// those that are not checked yet into `left`.
     pub(in crate::engine) since: Option<Index>,
-    /// When it was detected.
+    /// When it was detected. A file that was written later is a user's, and no damage.
     pub(in crate::engine) time: Time,
     /// Files that were still suspect at the last checkpoint.
     pub(in crate::engine) left: Vec<FileId>,

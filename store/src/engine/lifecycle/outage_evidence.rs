@@ -41,7 +41,10 @@ impl Engine {
             self.meta(OUTAGE_LAST_WRITE)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
         let now = wall_time(&self.disk.folder);
         let uptime = self.disk.folder.root().uptime_secs();
+        // If the host has booted since the last journal write, a change after the boot is a user's.
         let boot = uptime.map(|secs| Time { secs: now.secs.saturating_sub(secs), ..now });
+        // If journal and folder share a file system that stores changes in order, the daemon made no inode that is
+        // younger than the journal.
         let is_ordered = self.disk.folder.root().is_ordered_with(&self.disk.state.dir()?);
         Ok(OutageTimes {
             last_write: stored.flatten().unwrap_or(detected),
@@ -57,6 +60,7 @@ impl Engine {
         row: &Placed,
         file: FileId,
     ) -> Result<bool, Fatal> {
+        // Only defensive: the callers ask only in a run that began with an open outage.
         let Some(detected) = self.lifecycle.outage_time else { return Ok(false) };
         let times = self.outage_times(detected)?;
         // A save after the outage is an edit even if it has the time of a version. The times of a directory move with
@@ -85,6 +89,7 @@ impl Engine {
         agreed: Option<&Agreed>,
     ) -> Result<Difference, Fatal> {
         if seen.stat.kind == Kind::Directory {
+            // A directory has no bytes that could tell, so only its change time decides.
             return Ok(Difference::Entry);
         }
         let base = row.base.as_ref().map(|base| &base.view);
@@ -95,8 +100,9 @@ impl Engine {
         }
         let mtime = seen.attributes().mtime;
         let versions = self.index.newest_history(&HistoryFilter::File(file), VERSIONS_MAX)?;
-        // Only versions up to `over`, the last entry before the outage, can have been on this disk. A later one may have
-        // the time of a user's write by chance.
+        // Only versions up to `over`, the last entry before the outage, can have been on this disk. A later one may
+        // have the time of a user's write by chance. `over` is known once the start has replayed the log. Until then,
+        // all versions count.
         let over = self.outage_over()?.unwrap_or(Index::MAX);
         // An outage may have left the base, which this disk had in any case, the current version, one between them, or
         // the file that had the name before. If one of these were missed, its bytes would count as new, and be sent
@@ -108,6 +114,7 @@ impl Engine {
                 .is_some_and(|now| now.made() <= over && now.attributes.mtime == mtime)
             || versions.iter().any(|old| old.made <= over && old.attributes.mtime == mtime)
             || self.is_former_occupant(seen)?;
+        // Empty files are a case of their own: an outage can leave a fresh save empty under its new time.
         let is_empty = matches!(seen.body, Some(Body::File { size: 0, .. }));
         Ok(match (is_empty, has_old_time) {
             (false, false) => Difference::NewContent,
@@ -118,14 +125,16 @@ impl Engine {
     }
 
     /// Whether a file has the bytes and the time of one that the log has moved, replaced or deleted since the last
-    /// checkpoint. The outage may have undone that step, and so given the name back to the file that had it before.
-    /// A version that is younger than the outage does not count: it may be this very file, under a temporary name.
-    /// This goes by content, for the renames that the exact past does not have.
+    /// checkpoint. The outage may have undone that step, and so given the name back to the file that had it before. A
+    /// version that is younger than the outage does not count: it may be this very file, under a temporary name.
+    /// `outage_matching` finds most such files by their names in the *exact past*, the index's record of recent
+    /// changes. This goes by content, for renames from before that record begins.
     fn is_former_occupant(&self, seen: &Seen) -> Result<bool, Fatal> {
         // All empty files have the same content, so it identifies none of them.
         let Some(Body::File { content, size: 1.. }) = seen.body else { return Ok(false) };
         // Steps up to `since` are synced, so the outage cannot have undone them. A file that equals one of those is a
-        // user's copy, and must not be replaced.
+        // user's copy, and must not be replaced. The span is set before any file is judged, and dropped when the outage
+        // is closed and no file is suspect.
         let Some(OutageSpan { since, over, .. }) = self.lifecycle.outage_span else {
             return Ok(false);
         };
@@ -167,6 +176,7 @@ impl Engine {
     /// Whether the log had the present state of a row's file once before since the last checkpoint, as after a rename
     /// and back. The row may be of that time, and the disk of any moment between.
     fn may_be_from_before(&self, row: &Placed) -> Result<bool, Fatal> {
+        // Without a span, the outage is closed, and nothing is left that it has undone.
         let (Some(span), Some(base)) = (self.lifecycle.outage_span, &row.base) else {
             return Ok(false);
         };

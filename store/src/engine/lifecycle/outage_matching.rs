@@ -56,7 +56,9 @@ impl OutageSpan {
             && stat.btime != Time::default();
         let arrived = if has_new_entries { stat.btime } else { stat.ctime };
         // An inode that was made, or got its name, after the daemon's run is a user's, even with the name and time of
-        // an old version (`cp -p`). As a state of the log it would be replaced or removed.
+        // an old version (`cp -p`). As a state of the log it would be replaced or removed. The daemon's run ends at the
+        // reboot, or else at the detection of the outage. With `Placement::Survived` the row proves that the daemon had
+        // finished with this file, so it ends at the last journal write already.
         !self.times.is_born_later(stat.btime) && self.times.may_be_daemons(arrived, placement)
     }
 }
@@ -100,11 +102,14 @@ impl Engine {
         let has_newer_body = agreed.as_ref().is_some_and(|agreed| agreed.body != view.body);
         // With an equal body the file itself has the bytes, and only its name or attributes have to be restored.
         if has_newer_body && self.is_only_copy_lost(file)? {
-            // No node has the bytes that would replace this file, so it stays and counts as the next version.
+            // This is the only node, and it has lost the bytes that would replace this file. So the file stays and
+            // counts as the next version, torn or not: nothing better exists.
             return Ok(());
         }
         let is_outdated = agreed.as_ref() != Some(&view);
         let file = match &row.base {
+            // The row keeps its file even if the entry is another one's, as after an undone replacement. Its own file
+            // is then placed over the entry. Without a row, that file would seem to be missing.
             Some(base) => base.id,
             None if self.may_stand_for(file, id)? => file,
             // Only one row can stand for a file. This entry is a leftover, and is removed like a deleted file.
@@ -116,6 +121,7 @@ impl Engine {
         }
         row.base = Some(Base::superseded(file, view));
         self.set_row(id, Some(row))?;
+        // Its bytes may be torn. As a suspect it keeps the outage open, and is not sent without being judged.
         self.lifecycle.suspects.insert(file);
         self.lifecycle.recovered += u64::from(is_outdated);
         self.inbound.unplaced.insert(file);
@@ -172,11 +178,12 @@ impl Engine {
                 return Ok(None);
             }
             // Commits in a write-ahead log leave the time of their database alone. It would pass for an old version,
-            // and be replaced with those commits unsent.
+            // and be replaced with those commits unsent. A database that has lost its base does not get this test.
             if self.open_database(row).may_exist() {
                 return Ok(None);
             }
         }
+        // Directories are matched before their entries. So one without a base is a user's, and so is all in it.
         let Some(parent) = self.file_of(row.parent)? else { return Ok(None) };
         // The usual case: the directory of the row had this file under this name.
         let mut states = self.states_at(span, parent, &row.name)?;
@@ -209,6 +216,7 @@ impl Engine {
         }
         // A rename is placed before the content that came with it, so a file may have its new name and an older
         // version.
+        // `rev` puts the file that the inode has told first, so that the limit does not drop it.
         let mut files: Vec<_> = states.iter().rev().map(|state| state.file).collect();
         files.dedup();
         for file in files.into_iter().take(HOLDERS_MAX) {
@@ -271,6 +279,7 @@ impl Engine {
             let rank = (known, is_here, is_free);
             // A directory that has left this name, and had none of the entries, is not this one: a user made this one.
             let is_plausible = known > 0 || is_here || entries.is_empty();
+            // The list is newest first and is read backwards, so with `>=` the newest wins a tie.
             if is_plausible && best.as_ref().is_none_or(|(most, _)| rank >= *most) {
                 best = Some((rank, state));
             }

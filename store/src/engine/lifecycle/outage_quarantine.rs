@@ -43,11 +43,13 @@ impl Engine {
         {
             return self.set_aside(id, row, name.clone()).map(|()| true);
         }
-        // Another entry stands for that directory of the log, and only one can.
+        // Another entry stands for that directory of the log, and only one can. The caller then treats this one like
+        // any entry without a row, which returns to the folder as a user's.
         if self.row_of(file)?.is_some() {
             return Ok(false);
         }
-        // The row is lost too. A superseded base makes the directory the log's to move or remove, and never sent.
+        // The row is lost too. A *superseded* base equals the disk and is older than any version. So the directory is
+        // never sent, and the log moves or removes it.
         let id = self.rows.new_id();
         let seen = self.seen(stat, None, None);
         let place = Place { parent: None, name: name.clone() };
@@ -99,7 +101,8 @@ impl Engine {
         if !row.is_displaced() || !matches!(now.kind, Kind::File | Kind::Symlink) {
             return Ok(false);
         }
-        // What was written after the outage is an edit, even with the time of a version.
+        // What was made or written after the reboot, or after the outage was detected, is an edit, even with the time
+        // of a version.
         if span.times.is_written_since(&now) {
             return Ok(false);
         }
@@ -107,15 +110,17 @@ impl Engine {
         // It may have left the folder before the last checkpoint.
         let span = OutageSpan { since: Index::ZERO, ..span };
         let mut states = self.versions_in(span, &HistoryFilter::File(file))?;
-        // The current version counts too, unless it was made after the outage.
-        // Then it was never on this disk, and a user's write that has its time by chance would be dropped as torn.
+        // The current version counts too, unless it was made after the outage, whose last entry is `over`. Then it was
+        // never on this disk, and a user's write that has its time by chance would be dropped as torn.
         if self.index.record(file)?.is_some_and(|record| record.made() <= span.over) {
             states.extend(self.present_state(Some(file))?);
         }
         // Empty or known bytes from before the outage hold nothing that could be lost.
         let is_known =
             now.size == 0 || states.iter().any(|state| Some(&state.body) == seen.body.as_ref());
-        // With a later modification time, a user has emptied the file or put an old version back, and that is an edit.
+        // With a modification time after the reboot or the detection, a user has emptied the file or put an old version
+        // back, and that is an edit. `Placement::Unknown` lets any earlier time pass as the daemon's, since no row
+        // proves when it had finished with this file.
         let has_nothing_new = is_known && span.times.may_be_daemons(now.mtime, Placement::Unknown);
         // Other bytes are a torn version if they have its time, and are no longer than it.
         Ok(has_nothing_new || states.iter().any(|state| state.explains(&seen)))

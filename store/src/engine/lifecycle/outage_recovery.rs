@@ -27,7 +27,9 @@ use crate::placed::{LocalId, Placed, RowState};
 const OUTAGE_NOTICED_BY: &str = "cut-noticed-by";
 /// The row with the entry that opened the run which detected the outage. Later entries cannot have left damage.
 const OUTAGE_OVER: &str = "cut-over";
-/// The row with the last entry that the disk was known to show before the outage.
+/// The row with the last entry that the disk was known to show before the outage. `Outage::since` begins as the same
+/// entry, but is cleared once a checkpoint has stored the suspects. This one stays, since leftovers that are found
+/// later still have to be matched with the entries after it.
 const OUTAGE_FLOOR: &str = "cut-floor";
 
 impl Engine {
@@ -43,7 +45,8 @@ impl Engine {
             // The last run was killed. What it placed is in the page cache, and only that run knew which files those are.
             self.lifecycle.unsynced.insert_all();
         } else if mark.is_some_and(|mark| mark != b"clean") {
-            // The mount is another one, and the stop was not clean. If an earlier outage is still being repaired, its
+            // The mount is another one, and the stop was not clean. Without any mark, this is a first start or an
+            // adoption, and there are no rows that could be wrong. If an earlier outage is still being repaired, its
             // suspects stay suspect, so the lower floor counts.
             let time = wall_time(&self.disk.folder);
             let floor = self.lifecycle.checkpoint.floor.index;
@@ -58,6 +61,7 @@ impl Engine {
             self.set_meta(OUTAGE_NOTICED_BY, &run)?;
             // The end is known only when the log has opened this run.
             self.drop_meta(OUTAGE_OVER)?;
+            // By the time of the last journal write, later changes of the folder are told from the daemon's own.
             self.note_last_write()?;
         }
         if let Some(Outage { since, time, left }) = &self.lifecycle.outage {
@@ -83,6 +87,8 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let run = incarnation.get().to_be_bytes();
         if self.lifecycle.outage.is_some()
+            // The detecting run may have been killed. If it had reached the log, its entry is replayed and gives the
+            // true end. If not, the present run's entry has to do, or the outage would have no end.
             && (incarnation == self.incarnation
                 || self.meta(OUTAGE_NOTICED_BY)?.as_deref() == Some(run.as_slice()))
         {
@@ -107,17 +113,18 @@ impl Engine {
         let over = self.outage_over()?.unwrap_or(Index::MAX);
         for id in self.tables()?.ids()? {
             let Some(base) = self.row(id)?.and_then(|row| row.base) else { continue };
-            // The log may have deleted such a file. Torn, it would come back as an edit.
-            // A version up to `floor` is synced. One after `over` was placed after the outage, so a change of it is a
-            // user's, which suspicion could undo.
+            // The counters of a version are the entries that made it. The log may have deleted such a file. Torn, it
+            // would come back as an edit. A version up to `floor` is synced. One after `over` was placed after the
+            // outage, so a change of it is a user's, which suspicion could undo.
             let is_young = base.version.counters().any(|(_, made)| floor < made && made <= over);
-            // A superseded base has no entry that would tell its age.
+            // A *superseded* base marks a file that is no edit and waits to be replaced. No entry tells whether its
+            // bytes were synced. If they are torn, they differ from that base and would be sent.
             if is_young || base.is_superseded() {
                 self.mark_suspect(base.id)?;
             } else if self.index.record(base.id)?.is_none() {
-                // Its own bytes were synced, but the disk may have a later version.
-                // The log has deleted the file, so the loop below misses it. That version would bring it back as an
-                // edit.
+                // Its own bytes were synced, but the disk may have a later version. The log has deleted the file, so
+                // the loop below misses it. That version would bring it back as an edit. Its metadata would differ from
+                // the row, so the file need not be read again as by `mark_suspect`.
                 self.lifecycle.suspects.insert(base.id);
             }
         }
@@ -128,7 +135,8 @@ impl Engine {
             after = Some(*last);
             for (id, record) in page {
                 // Its last change is synced, or it is the folder itself, or it was created after the outage. A user's
-                // change of such a file must not be undone as damage.
+                // change of such a file must not be undone as damage. An older file that was changed after `over` is
+                // suspect too: `changed` is only its last change, and hides any before the outage.
                 if record.changed <= floor || id == FileId::ROOT || id.index > over {
                     continue;
                 }
@@ -178,8 +186,9 @@ impl Engine {
             seen.body = None;
         }
         if row.state() == RowState::Evicted {
-            // The file is in quarantine until its name is free.
-            // It is moved before it is read, and that must not pass for a user's change.
+            // The file is in quarantine until its name is free. The watcher can read it only after its move back into
+            // the folder, which gives it a new change time. With its true base, that time would make its damage look
+            // like a user's edit. A superseded base never proves that the file had survived (`placement`).
             row.base = row.base.map(|base| Base::superseded(id, base.view));
         }
         self.set_row(local, Some(&row))?;
@@ -210,6 +219,7 @@ impl Engine {
             return Ok(None);
         }
         if self.lifecycle.suspects.remove(&file) {
+            // Mainly the times decide: an outage can leave those of an old version, but makes up no new ones.
             return Ok((!self.is_edit_despite_outage(row, file)?).then_some(file));
         }
         // A file that was empty before this start is suspect too, however old its version: a program's save may have
@@ -217,7 +227,8 @@ impl Engine {
         let (Some(outage), Some(seen)) = (self.lifecycle.outage_time, &row.seen) else {
             return Ok(None);
         };
-        // A file that was emptied after the outage was detected is a user's work, and must not be filled again.
+        // A file that was emptied after the outage was detected is a user's work, and must not be filled again. So is
+        // one that was emptied between the reboot and this start, which `is_edit_despite_outage` finds below.
         if seen.stat.kind != Kind::File || seen.stat.size > 0 || seen.stat.ctime >= outage {
             return Ok(None);
         }
@@ -239,8 +250,9 @@ impl Engine {
             return Ok(false);
         };
         // The version can still be placed if it needs no bytes, or they are among the small contents that came with the
-        // log (`incoming`), in staging or in the history. A failed look counts as a copy, so that an error does not
-        // give up a sound version.
+        // log (`incoming`), in staging or in the history. A failed look into staging counts as a copy, so that an error
+        // does not give up a sound version. In the history only an object that can be opened counts, and no packed or
+        // patched version.
         let is_at_hand = size == 0
             || self.inbound.incoming.has(file, content)
             || self.look_in_staging(content).may_exist()
@@ -257,7 +269,8 @@ impl Engine {
         let Some(parent) = self.file_of(row.parent)? else { return Ok(None) };
         let Some(file) = self.index.lookup(parent, &row.name)? else { return Ok(None) };
         let fits = match (seen.stat.kind, self.index.record(file)?.map(|record| record.body)) {
-            // Whether it is damage or an edit is decided afterwards, by its times.
+            // The log may have another kind there, since the outage may have undone a replacement. Whether it is damage
+            // or an edit is decided afterwards, by its times.
             (Kind::File, _) => true,
             // A symlink that was made after the outage was noticed is a user's.
             (Kind::Symlink, Some(Body::Symlink { .. })) => was_there(&seen.stat, outage.time),
@@ -274,8 +287,8 @@ impl Engine {
         }
         let ids: Vec<_> = self.lifecycle.suspects.iter().copied().collect();
         for id in ids {
-            // A file that is not here is placed anew anyway, and an ignored one is never compared. Neither would be
-            // judged, so they would keep the outage open for ever.
+            // A file that is not here is placed anew anyway, and an ignored one (`is_asleep`) is never compared.
+            // Neither would be judged, so they would keep the outage open for ever.
             if !self.exists_on_disk(id)? || self.is_asleep(id)? {
                 self.lifecycle.suspects.remove(&id);
             }
@@ -346,7 +359,8 @@ impl Engine {
         file: FileId,
     ) -> Result<(), Fatal> {
         match self.actual(&row)? {
-            // Without a row, the file is missing here and not deleted by a user.
+            // Without a row, the file is missing here and not deleted by a user. Repairs come here only with files that
+            // were read. An unread one would be found again as a new file.
             Actual::Gone | Actual::Unread => self.set_row(id, None)?,
             Actual::Known(view) => {
                 // With its present state as its base it is no edit, and any version of the log is newer.

@@ -75,15 +75,19 @@ impl OutageTimes {
             // An outage makes up no modification time, so a program wrote these bytes.
             Difference::NewContent => true,
             // A save just before the outage may have kept its time and lost its bytes. As an edit, it would empty the
-            // file on all nodes.
+            // file on all nodes. So after a mere remount, a file that a user has emptied is filled again too, which
+            // loses no content.
             Difference::Emptied(mtime) => self.is_after_reboot(mtime),
             // The typical damage: the inode reached the disk, and its bytes did not.
             Difference::EmptyWithOldTime => false,
-            // An outage leaves just this. A late change time alone proves nothing: a torn file gets one from a rename
-            // or a `chmod`, and a directory from any of its entries.
+            // An outage leaves just this. A late change time counts only if the placing survived: otherwise the
+            // daemon's own rename or `chmod` may have given it to a torn file, or to a directory by any of its entries.
+            // If it survived, this is taken for a save that kept the modification time, although a user's `chmod` of a
+            // torn file looks the same.
             Difference::ContentWithOldTime | Difference::Entry => is_touched,
             // The bytes are sound and the change time is the file's own, so a time after the daemon's last step
-            // suffices.
+            // suffices. If the journal has lost writes, that may still be the daemon's own step. The mistake then sends
+            // a name or attributes, but no torn bytes.
             Difference::Metadata => is_touched || changed > self.last_step(),
         }
     }
@@ -91,6 +95,8 @@ impl OutageTimes {
     /// Whether the run before the outage can have made a change with the change time `changed`.
     pub(super) fn may_be_daemons(self, changed: Time, placement: Placement) -> bool {
         // Without a reboot a user can act right after the last journal write, so the last step gets no margin.
+        // `is_late` counts only for a file whose row survived, and that file's step was over before the row was
+        // written.
         let is_late = if self.has_rebooted() {
             changed > self.last_step()
         } else {
@@ -126,7 +132,8 @@ impl OutageTimes {
     }
 
     /// A time by which the outage was over. A host without a battery may boot with its clock behind. By `detected`, the
-    /// daemon's last changes would then look like a user's, so the journal's time counts instead.
+    /// daemon's last changes would then look like a user's, so the journal's time counts instead. The price is that a
+    /// user's changes under that wrong clock can look like the daemon's.
     fn latest(self) -> Time {
         if self.detected < self.last_write { self.last_step() } else { self.detected }
     }

@@ -28,6 +28,8 @@ impl Engine {
             return;
         }
         for (op, outcome) in change.ops.iter().zip(outcomes) {
+            // These two send bytes from this disk. A client's transaction never was on it, and a move has no bytes. A
+            // version that lost a conflict did not become the file's, so it must not be its base.
             if let (Op::Create { .. } | Op::Replace { .. }, Outcome::Done(file)) = (op, outcome) {
                 self.lifecycle.own_writes.insert(*file, index);
             }
@@ -49,6 +51,7 @@ impl Engine {
             let page = self.index.records(after, 1024)?;
             let Some((last, _)) = page.last() else { break };
             after = Some(*last);
+            // A state does not tell whether a version came from this disk or from a client of this node, so both count.
             let own = page
                 .iter()
                 .filter(|(_, record)| record.author == self.me && record.made() > before);
@@ -57,7 +60,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Bases a row on the forgotten version that this node has sent, if the file on the disk is surely a later one.
+    /// Bases a row on the forgotten version that this node has sent, if the file on the disk counts as a later one.
     pub(in crate::engine) fn adopt_own_write(
         &mut self,
         id: LocalId,
@@ -67,6 +70,8 @@ impl Engine {
             return Ok(());
         }
         let body = row.seen.as_ref().and_then(|seen| seen.body.clone());
+        // An unread file comes here again once it is read. A symlink is replaced whole, so no program goes on writing
+        // to it.
         let Some(body @ Body::File { .. }) = body else { return Ok(()) };
         let file = match &row.base {
             // The file has not changed since its base, so it is older than that version, which is placed as usual.
@@ -98,15 +103,20 @@ impl Engine {
             return Ok(());
         }
         // A torn file must not get this base, or it would replace the sound version on all nodes. SQLite recovers a
-        // database by itself. In a directory of which this node is the only writer, the file's times have to show an edit.
+        // database by itself, and its times need not show commits, so its age is not tested. In a directory of which
+        // this node is the only writer, the file's times have to show an edit. Elsewhere the row keeps its base, and an
+        // edit becomes a conflict copy.
         if self.open_database(row).may_exist()
             || (self.own_directory(id)?.is_some() && self.is_edit_despite_outage(row, file)?)
         {
+            // Only content and time are known to have come from this disk. With the log's place or mode in the base, a
+            // disk that still has the former ones would seem to have changed them back, and that would be sent.
             let mut view = row.base.take().map_or_else(|| agreed.view.clone(), |base| base.view);
             view.body = agreed.view.body;
             view.attributes.mtime = agreed.view.attributes.mtime;
             row.base = Some(Base { id: file, view, version: agreed.version });
             self.lifecycle.own_writes.remove(&file);
+            // It is judged now. As a suspect it could still be taken for damage, and be replaced by the log's version.
             self.lifecycle.suspects.remove(&file);
             self.set_row(id, Some(row))?;
         }

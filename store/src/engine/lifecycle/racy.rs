@@ -21,7 +21,8 @@ use crate::placed::{LocalId, Placed};
 /// to the last journal at a clean stop, plus the coarsest clock (2 s).
 const MARGIN_SECS: i64 = 15;
 /// The margin on a host that was the writer of a service. Its [files in doubt](pickbox_types::cuts::doubts) are not
-/// stored, and a queued write may have landed since they were read.
+/// stored, and a write that was queued in the kernel (`io_submit`, `io_uring`) may have landed since they were read.
+/// Such a write sets the times when it is submitted, so its change time can be well before the stop.
 const WRITER_MARGIN_SECS: i64 = 120;
 
 /// The row of the engine's table with the change time from which on files are racy.
@@ -71,10 +72,12 @@ impl Engine {
                 self.lifecycle.racy.done.insert(id);
             }
         }
+        // If this run ends before its first scan, the next one reads these files after all.
         self.drop_meta(EXPLAINED_ROW)
     }
 
-    /// The first scan is complete: all such files are being read.
+    /// The first scan is complete, so all racy files are being read. A large one is read even after a restart, since
+    /// its row has lost its content. A small one only awaits a look of the watcher.
     pub(in crate::engine) fn end_racy(&mut self) -> Result<(), Fatal> {
         match std::mem::take(&mut self.lifecycle.racy).since {
             Some(_) => self.drop_meta(RACY_ROW),
@@ -101,7 +104,8 @@ impl Engine {
         // Without a base it has to be sent anyway, a proposal in flight is about to change its base, and a database in use
         // can only be read through a copy.
         if row.base.is_some() && !self.pending.is_in_flight(id) && !self.needs_database_copy(&row) {
-            // It is nearly always as it was. For an offer, all other nodes would make a copy of it.
+            // It is nearly always as it was. `settle` would offer the unread file, and all other nodes would copy it
+            // before its hash is known.
             return self.hash_locally(id, &row);
         }
         self.settle(id)

@@ -1,4 +1,4 @@
-//! Files that may have changed once more within one tick of the file system's clock (trap T18).
+//! Files that may have changed once more within one tick of the file system's clock (T18 in docs/internals/traps.md).
 //!
 //! Change times have a granularity: one tick of the kernel's clock, one second on ext4 with small inodes, two on FAT.
 //! If a file is changed, read and changed again within one tick, size and times may be the same as when it was read.
@@ -37,8 +37,8 @@ impl ExplainedChanges {
 }
 
 /// Whether a write within the tick of a file's last change would alter its modification time. A write sets both times
-/// alike, so it shows if they differ. That is not certain if ticks last a second or more, which a change time without
-/// nanoseconds suggests.
+/// alike, so it shows if they differ. A change time without nanoseconds suggests ticks of a second or more. As a
+/// precaution, such coarse times are not relied on, and the file is read again.
 fn shows_next_write(stat: &Stat) -> bool {
     stat.mtime != stat.ctime && stat.ctime.nanos != 0
 }

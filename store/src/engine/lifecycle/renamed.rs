@@ -1,5 +1,6 @@
 //! Recognises files that the cluster has renamed since, in a *former* folder: one that was this node's own, and is
-//! adopted without its rows. As edits, they would bring their old names back on all nodes.
+//! *adopted*: compared with the log file by file, because its rows are lost. As edits, they would bring their old names
+//! back on all nodes.
 //!
 //! The *exact past*, the index's record of each change, has the former names of all files. For renames before it began
 //! there is only a guess. A rename keeps content and modification time. So a file with both is its *twin* in the log
@@ -30,6 +31,8 @@ impl Engine {
         if self.index.past().is_none() {
             return Ok(false);
         }
+        // Only the bytes are compared. So a user's copy from before the adoption is removed too if the log once had
+        // those very bytes at this path.
         for (id, _) in self.index.ever_at(path)?.into_iter().filter(|(_, had)| had == body) {
             if !self.shows_move_of(id, path, found)? {
                 return Ok(true);
@@ -47,7 +50,8 @@ impl Engine {
         };
         let Some(there) = self.existing_at_path_of(id)? else { return Ok(false) };
         // An adoption fetches the new name, and removes the old one in a step of its own. So a disk snapshot from
-        // between these steps has both, although no user has made anything.
+        // between these steps has both, although no user has made anything. That is the case if an earlier adoption
+        // began after the old name was made, and before the new one was.
         let adoption = self.lifecycle.adoption.as_ref();
         if adoption.is_some_and(|adoption| adoption.earlier_began_between(found, &there)) {
             return Ok(false);

@@ -60,6 +60,7 @@ impl Engine {
     /// When the index or the state directory fails, or the folder is another one.
     pub fn open(options: EngineOptions, index: IndexDb) -> Result<Self, Fatal> {
         let EngineOptions { cluster, me, state, .. } = &options;
+        // `former`: this node was admitted anew, and its old index was moved to `lost`.
         let owner = FolderOwner { cluster: *cluster, node: *me, former: was_set_aside(state)? };
         let rules =
             FolderOptions { folder: options.folder_rule, existing_files: options.existing_files };
@@ -79,8 +80,8 @@ impl Engine {
             state.dir()?.sync()?;
         }
         // A new node takes the mode of the folder itself from the others. A folder that was this node's before, founds
-        // the cluster, or is merged with it, has the mode that its admin gave it.
-        // Taking over a stricter mode could lock its users out.
+        // the cluster, or is merged with it, has the mode that its admin gave it. Taking over a stricter mode could
+        // lock its users out. A founder always has the policy `Merge`.
         let is_new = standing == Standing::First
             && !owner.former
             && options.existing_files != ExistingFilesPolicy::Merge;
@@ -93,11 +94,16 @@ impl Engine {
         }
         // A node that lost its state has lost its *pins*, which keep files on this host after their ignore rule is
         // gone. Such files must not be sent as new ones. With `--discard-local`, a person has decided about the files
-        // that the log does not have.
+        // that the log does not have. The pins are in the state directory, so only a new index (`First`) can mean that
+        // they are lost. `adopts_former` holds if the old state was set aside, or the folder has a former member's
+        // mark.
         if standing == Standing::First
             && engine.adopts_former()
             && !engine.discards_existing_files()
         {
+            // If the state directory was in use, it still has the pins, and only the rows are lost: just the files that
+            // a known rule may have covered are withheld. Otherwise any file may have had a pin, unless the mark
+            // (`StateOf`) turns out to be another host's, whose folder was copied.
             let has_state = has_used_state(&engine.disk.state)?;
             let without_state = former_member.map_or(Lost::Pins, Lost::StateOf);
             engine.note_pin_loss(if has_state { Lost::Rows } else { without_state })?;
@@ -107,6 +113,8 @@ impl Engine {
 
     /// Drops what the index says about the disk of the last run. The history may have gone back with the folder.
     fn forget_former_disk(&mut self) -> Result<(), Fatal> {
+        // The stored mount and floor are of the former disk. By them, this start would detect an outage, and could take
+        // the differences of this folder for damage.
         self.forget_outages()?;
         // The notes vouch that this disk has the data of a service's turn, which a restored disk may lack.
         noted_turns::forget(&self.index)?;
@@ -173,6 +181,7 @@ impl Engine {
     fn recover_rows(mut self, former: &[Vec<u8>]) -> Result<Self, Fatal> {
         self.detect_outage()?;
         self.lifecycle.kept_log.checkpointed(self.lifecycle.checkpoint.floor.index);
+        // Above the first level, this shuts out nodes of the first release, which would skip entries.
         self.require_current_protocol();
         let mut before = BTreeMap::new();
         let mut noted = Vec::new();
@@ -195,6 +204,7 @@ impl Engine {
             noted.extend(replayed.rows.keys().copied());
             self.replay_rows(replayed, &mut before)?;
         }
+        // This needs the replayed rows: they show which of those files the last run has looked at since.
         self.drop_outdated_half_set()?;
         if let Some(note) = &self.outbound.former {
             // The last run had a proposal in flight. If it was committed, its entry is among those that are applied
@@ -222,20 +232,24 @@ impl Engine {
         } else {
             self.load_backfill()?;
         }
+        // Each part reads what it has stored.
         self.load_first_files()?;
         self.load_pause()?;
         self.load_hold_number()?;
+        // The deletions that were committed before their hold began, which an admin can still take back.
         self.load_escaped()?;
         self.load_overwrites()?;
         self.load_forgetting()?;
         self.load_directory_times()?;
         self.load_rules()?;
+        // The edits that another host's rename has taken away from their paths.
         self.load_carried()?;
         self.rules_changed()?;
         self.snapshots_changed();
         self.load_changes()?;
         self.load_hooks()?;
         self.load_mirror_contacts()?;
+        // Whether a majority had found this node's state to be wrong.
         self.load_verdict()?;
         self.recover_staging(&before)?;
         self.recover_quarantine()?;
@@ -265,13 +279,16 @@ impl Engine {
         if let (Some(old), Some(base)) = (self.row(id)?, &row.base)
             && (old.parent, &old.name, &old.seen) == (row.parent, &row.name, &row.seen)
         {
-            // The intent was to set attributes.
+            // The intent was to set attributes. Those that the disk shows go into the base, or they would be sent as a
+            // user's. `None` means that it shows none or cannot be read; the next look then sorts that out.
             if let Some(row) = self.with_attributes_set(id, &old, &base.view.attributes) {
                 self.tables()?.put(id, Some(&row))?;
             }
             return Ok(());
         }
         let Some(row) = self.exposed(row) else { return Ok(()) };
+        // A moved directory has to be searched for ignored files, and the last run may not have got to that. A rule for
+        // their former path no longer matches, so they would be sent.
         self.note_interrupted_move(id, &row)?;
         if let (Some(old), Some(base)) = (self.row(id)?, &row.base) {
             before.insert(base.id, old);
@@ -283,6 +300,8 @@ impl Engine {
     /// The row of an intent, if its file was placed.
     fn exposed(&mut self, mut row: Placed) -> Option<Placed> {
         let seen = row.seen.clone()?;
+        // A failed look drops the intent too. The row stays as it was, and if the file was placed after all, the scan
+        // finds it like any change.
         let Found::Present(stat) = self.look_for(&row) else { return None };
         // The placing gave the file a new change time. The row takes it only if the file is as it was placed: otherwise
         // it would hide what a user has changed since.
@@ -342,7 +361,8 @@ impl Engine {
         if !top.is_root() || !self.is_live() {
             return Ok(());
         }
-        // The start ends all the same, or one unreadable directory would stop the node for good.
+        // The start ends all the same, or one unreadable directory would stop the node for good. A power outage stays
+        // open for such a directory, and its files are judged when they are found.
         if !complete {
             log::warn!("event=scan_incomplete");
         }

@@ -79,7 +79,7 @@ impl Examples {
         }
         for (_, gone) in self.by_name.extract_if(.., |_, bearers| bearers.paths.is_empty()) {
             // Other paths may still have this attribute, or a name that had no room fits now. Only a walk can find
-            // either.
+            // either. A `has_more` that stays set, here or across a walk, can only cause a needless walk.
             self.are_exhausted |= gone.has_more || std::mem::take(&mut self.has_more);
         }
         Ok(())

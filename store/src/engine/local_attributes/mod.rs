@@ -180,7 +180,9 @@ impl Search {
         // it. Taking it out of the log then would let a move drop it without a warning.
         let is_complete = self.unwalked.is_empty() && !self.examples.are_exhausted();
         match finding {
-            // The admin may have cleared what was reported, so a former writer adds only what the log never had.
+            // A former writer still reports what it found too late in its turn, or that loss would go unnoticed. It
+            // compares with its own last report and not with the log, or it would bring back what the admin has
+            // cleared. `goes_beyond` holds if the finding has a further name; the path does not count.
             _ if !self.is_writer => {
                 finding.is_some_and(|finding| finding.goes_beyond(self.reported.as_ref()))
             }
@@ -197,8 +199,9 @@ impl Search {
 pub(super) struct LocalAttributes(BTreeMap<RelPath, Search>);
 
 impl LocalAttributes {
-    /// Takes up the services whose writer this host is now. One that it has left is forgotten unless `stays` holds;
-    /// then its examples remain as a record of what the move has dropped.
+    /// Takes up the services whose writer this host is now. One that it has left keeps its examples if `stays` holds,
+    /// as a record of what the move has dropped. That is so while the service exists, unless the turn is an old one
+    /// that a start replays.
     pub(super) fn follow(&mut self, own: &[RelPath], stays: impl Fn(&RelPath) -> bool) {
         self.0.retain(|directory, _| own.contains(directory) || stays(directory));
         for search in self.0.values_mut() {

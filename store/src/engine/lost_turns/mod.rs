@@ -44,6 +44,8 @@ impl LostTurns {
         services: &Services,
         rules: &RuleSet,
     ) -> BTreeMap<RelPath, Index> {
+        // Only the latest turn of a service can be `unsent`. So a turn leaves this list when it is sent, or when the
+        // next one begins. The list as it was is then searched for lost turns.
         let unsent = services.all().iter().filter_map(|record| {
             let turn = record.unsent().filter(|turn| turn.node == node)?;
             Some((record.directory.clone(), turn.token))
@@ -56,7 +58,8 @@ impl LostTurns {
             // A turn that was sent in the end is not lost. A host that takes over another node's state learns of that
             // report and of the next turn at once.
             let mut turns = services.at(directory).into_iter().flat_map(|record| &record.turns);
-            // A record of either would keep files on the disk, and offer lost writes that do not exist.
+            // Recording a turn in one of these two cases would keep files on the disk, and offer lost writes that do
+            // not exist.
             has_other_writer && !turns.any(|turn| turn.token == *token && turn.is_sent)
         });
         lost

@@ -102,8 +102,9 @@ impl DirectoryListing {
         let busy_since = self.changed.secs.saturating_sub(BUSY_SECS);
         let mut entries = Vec::new();
         for (position, ListedEntry { mut entry, file }) in self.entries.into_iter().enumerate() {
-            // A file without a body differs from the log's version, so this is its only copy.
-            // A busy one is kept although it has a body, for the reasons at `BUSY_SECS`.
+            // A file without a body differs from the log's version, so this is its only copy. A busy one is kept
+            // although it has a body, for the reasons at `BUSY_SECS`. Its modification time counts, since the change
+            // time also moves without a write, as by a `chmod`.
             if let Some(stat) = file
                 && (entry.body.is_none() || stat.mtime.secs >= busy_since)
                 // `split` fails only for the top of the folder, which is no file. If the directory cannot be opened,
@@ -147,14 +148,16 @@ fn link_body(folder: &Folder, path: &RelPath) -> Option<Body> {
 }
 
 /// Whether a file is an SQLite database, or its log or journal. These are copied, because the daemon neither rolls back
-/// nor updates a database that has a second name.
+/// nor updates a database that has a second name. With a link, the database in the folder could not be rolled back or
+/// written into when the cluster's version is put back.
 fn is_of_database(dir: &Dir, name: &Name) -> bool {
     // The first test is for the database, the second for a file beside it. In doubt a file is linked, which takes no
     // space.
     dir.database(name).surely_exists() || dir.database_beside(name).surely_exists()
 }
 
-/// Keeps a file by a hard link. Its size and time let the export notice if the service writes to it later.
+/// Keeps a file by a hard link, or by a copy where no link is allowed. Its size and time let the export notice if the
+/// service writes to it later.
 fn link_file(from: &Dir, name: &Name, to: &Dir, kept: &Name) -> Result<KeptFile, Box<dyn Error>> {
     keep(from, name, to, kept)?;
     let Stat { size, mtime, .. } = to.stat(kept)?;

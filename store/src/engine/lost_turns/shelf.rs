@@ -55,6 +55,7 @@ impl TurnShelf {
     }
 
     /// Records a directory of the folder as it is now. The inner error is one of this disk, and costs only the record.
+    /// `token` is the entry that granted the turn's lock, so it names the turn and orders the records.
     pub(in crate::engine) fn record(
         &self,
         folder: &Folder,
@@ -82,10 +83,12 @@ impl TurnShelf {
         listing: DirectoryListing,
         turn: &LostTurn,
     ) -> Result<(), Box<dyn Error>> {
+        // If any former record cannot be read, this one is not made. The changed files are still set aside one by one.
         let mut former = self.turns()?;
         // The limit is for each service, so that one that fails often does not push out the records of others.
         former.retain(|old| old.directory == turn.directory);
-        // This makes room for one more record, and clears what a crash has left of this one.
+        // This makes room for one more record, and clears what a crash has left of this one. The limit holds even if a
+        // problem still points to the oldest. The files that were set aside for it stay.
         for old in former.iter().rev().skip(TURNS_MAX - 1).chain([turn]) {
             self.remove(old)?;
         }

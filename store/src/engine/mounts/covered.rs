@@ -17,7 +17,8 @@ pub(in crate::engine) enum Covered {
     File { size: u64 },
     /// A symlink, whose name the mount point has taken on this host.
     Symlink,
-    /// A directory, with some of the names in it that are not ignored.
+    /// A directory, with some of the names in it that are not ignored. A sample is enough, since one name besides the
+    /// ignore file decides.
     Directory(Vec<Name>),
 }
 

@@ -81,6 +81,7 @@ impl Engine {
                 {
                     needed.insert(id);
                 }
+                // Each item is searched once, as it was first met, so that a cycle ends the search.
                 if met.insert(next) {
                     open.push((next, tie == Tie::Need && (is_offered || is_taken_along)));
                 }
@@ -115,11 +116,14 @@ impl Engine {
             Blocker::Unsettled => {
                 return Ok((Tie::Need, self.evicted_above(id)?.into_iter().collect()));
             }
+            // A new directory is about to be merged into this one of the log, and waits for its placing.
             Blocker::Merge(file) => return Ok((Tie::Need, vec![PendingItem::File(file)])),
             Blocker::Needs(other, _) => (Tie::Need, vec![other]),
             Blocker::Directory => {
                 (Tie::Need, self.row(id)?.map(|row| row.parent).into_iter().collect())
             }
+            // A directory that was moved or made readable waits for the deletions below it, or other hosts would show
+            // those files to more users.
             Blocker::Deletions => {
                 (Tie::Need, self.pending.awaited_deletions(id).iter().rev().copied().collect())
             }
@@ -128,12 +132,15 @@ impl Engine {
             Blocker::LargeFile(Some(here)) => {
                 (Tie::Bounded, self.order.going_out.under_way_at(here))
             }
+            // A deletion waits for the change of a link that still leads to its file, up to a time limit. Or it waits
+            // for the transfer of the file's content under a new name, which it gives up if that is blocked.
             Blocker::Link(other) | Blocker::NewName(other) => (Tie::Bounded, vec![other]),
             Blocker::StrictOrder(Some(other)) => (Tie::Strict, vec![other]),
             // In a service, a database waits for new files, and a deletion for the databases. That is order without a
-            // time limit too.
+            // time limit too. A *round* is the set of those that were unsent when the wait began.
             Blocker::Commits => (Tie::Strict, self.unsent_in_round_of(id)),
-            // These name no other work, so the chain ends here.
+            // These wait for a time, a transfer, a check, a cut, a person or an answer of the peers. They name no row
+            // or file, so the chain ends here.
             Blocker::LargeFile(None)
             | Blocker::StrictOrder(None)
             | Blocker::RateLimit(_)
@@ -172,6 +179,8 @@ impl Engine {
                 above.retain(|directory| self.inbound.unplaced.since_of(*directory).is_some());
                 (Tie::Need, above)
             }
+            // `Later` is the short wait for any earlier large file, and `BehindLargeFile` the long one for a file that
+            // this one leads to.
             Some(WaitReason::Later(here) | WaitReason::BehindLargeFile(here)) => {
                 (Tie::Bounded, self.order.coming_in.under_way_at(*here))
             }
@@ -209,6 +218,7 @@ impl Engine {
     }
 
     /// An entry of a directory for which work is pending, to name as the reason why the directory cannot be removed.
+    /// Only the first entries are searched. Without a result, the caller waits for a look at the directory instead.
     pub(in crate::engine) fn busy_entry_of(
         &self,
         directory: LocalId,

@@ -33,12 +33,15 @@ impl Engine {
         id: FileId,
         waits: Option<&WaitReason>,
     ) -> Result<(), Fatal> {
+        // A link that waits keeps its former target from being deleted. This notes or ends that.
         self.link_waits_in(id, waits)?;
         // A file that is placed or waits for anything else leaves the strict queue. At its head, one that can never be
         // placed, for lack of a permission say, would stop all strict changes.
         if !matches!(waits, Some(WaitReason::StrictOrder(_))) {
             self.order.strict.leave(id);
         }
+        // Only placing renews a file's allowance of waiting. If another wait did too, a busy file might never be
+        // placed.
         if waits.is_none() {
             self.order.in_order_over(id);
         }
@@ -55,6 +58,8 @@ impl Engine {
         let record = self.row_of(id)?.map_or(Ok(None), |_| self.index.record(id))?;
         let since = record.as_ref().map_or(id.index, Record::made);
         let zone = self.zone_of_file(id)?;
+        // `expect` makes strict changes wait for the file. `set_off` begins the waits with a time limit, for it and for
+        // the directories above it. A transfer under way keeps its beginning, so the test before it only saves work.
         self.order.coming_in.expect(id, since.get(), zone);
         // A standby needs the files of a service for a takeover, so their fetches go ahead of others.
         if zone.is_service()
@@ -106,6 +111,7 @@ impl Engine {
         {
             return Ok(Some(WaitReason::Later(earlier)));
         }
+        // `holds_back`: a large file at or below `here` is on its way, and the long limit is not over.
         for here in self.file_leads_to(id)? {
             if self.order.coming_in.holds_back(here, now) {
                 return Ok(Some(WaitReason::BehindLargeFile(here)));
@@ -143,7 +149,8 @@ impl Engine {
         let zone = self.zone_of_file(id)?;
         let mut recent = self.order.coming_in.recent(self.clock.now_ms).map(|(file, _)| file);
         let first = recent.find(|file| self.comes_into(zone, *file));
-        // Two candidates are enough: the oldest recent transfer, and the first file that waits for one.
+        // Only two candidates are tried: the oldest recent transfer of the zone, and the first file of any zone that
+        // waits for one. If that file is in another zone, a change of a service can overtake a waiting one of its own.
         for earlier in first.into_iter().chain(self.inbound.stuck.later(1)) {
             // Within one entry the order is not known, so a file of the same entry counts as earlier. The file itself
             // can be a candidate, from its last attempt, and would wait for itself. `covers` keeps a service from
@@ -183,6 +190,8 @@ impl Engine {
         let (turn, entry) = if let Some(record) = self.index.record(id)? {
             let kind = if record.body == Body::Directory { Kind::Directory } else { Kind::File };
             let local = self.row_of(id)?;
+            // For a file on this disk, both its path here and that in the log count, so a rename into or out of a
+            // strict directory waits.
             let is_strict = match local {
                 Some(local) => self.is_strict_row(local)?,
                 None => self.index.path_of(id)?.is_some_and(|path| self.is_strict(&path, kind)),
@@ -208,7 +217,7 @@ impl Engine {
         let inbound = &self.inbound;
         let order = &mut self.order;
         // Files that were not tried yet may turn out to lack their content. So the next in the queue counts too, unless
-        // it comes from a later entry.
+        // it comes from a later entry. It may be of any zone, but it holds this change up only until it has been tried.
         let next =
             inbound.unplaced.first(1).pop().filter(|file| {
                 inbound.unplaced.since_of(*file).is_some_and(|since| since <= entry)
@@ -313,7 +322,8 @@ impl Engine {
     }
 
     /// The topmost git repository above a file in the log; on this disk, if the log has deleted the file. A repository
-    /// is a directory named `.git`, or one with git's entries, such as a bare one.
+    /// is a directory named `.git`, or one with git's entries, such as a bare one. The topmost counts, so that a
+    /// submodule below `.git` keeps its order with the repository around it.
     pub(in crate::engine) fn repository_of_file(
         &self,
         id: FileId,

@@ -22,7 +22,8 @@ use super::{ORDER_MS, WAIT_MS};
 /// A large file that has not arrived, with what its direction has to know of it.
 #[derive(Debug)]
 struct LargeFile<T, Detail> {
-    /// Its place for the changes that wait without a limit. It stays when a transfer begins anew.
+    /// Its place for the changes that wait without a limit: the time (on the way out) or the entry (on the way in)
+    /// since which it is missing. It stays when a transfer begins anew.
     turn: u64,
     detail: Detail,
     transfer: Option<Transfer<T>>,
@@ -221,8 +222,9 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
         self.links.get(&link).is_some_and(|(_, since_ms)| now_ms >= since_ms + WAIT_MS)
     }
 
-    /// A waiting link that the deletion of a path would break: it leads to that path, below it, or to a directory above
-    /// it. A link that is overdue holds back no deletion.
+    /// A waiting link that still leads to a path, below it, or to a directory above it. In the first two cases the
+    /// deletion of the path would break the link. In the third, it would empty the old release that the link still
+    /// shows. A link that is overdue holds back no deletion.
     pub(super) fn link_to(&self, path: &RelPath, now_ms: u64) -> Option<T> {
         let found = self.links.iter().find(|(_, (to, since_ms))| {
             now_ms < since_ms + WAIT_MS && (to.is_within(path) || path.is_within(to))
@@ -230,7 +232,8 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
         found.map(|(link, _)| *link)
     }
 
-    /// The files that are on their way at or below `here`.
+    /// The files that are on their way at or below `here`. If there are none below it, this is `here` itself, whether
+    /// it travels or not: the caller has a wait that names it.
     pub(super) fn under_way_at(&self, here: T) -> Vec<T> {
         if !self.below.contains_key(&here) {
             return vec![here];

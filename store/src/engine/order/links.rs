@@ -28,7 +28,8 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let to = if waits { self.led_to_by(id)? } else { None };
         let Some(to) = to else {
-            // It does not wait, or the log has no link there whose target needs protection.
+            // It does not wait, or the log has no link there whose target needs protection. Such a row has only the
+            // limits of its single waits.
             self.order.going_out.link_is_done(id);
             return Ok(waits);
         };
@@ -51,7 +52,8 @@ impl Engine {
         why: Option<&WaitReason>,
     ) -> Result<(), Fatal> {
         // These are the two waits for large files that deletions could overtake. Under `order=strict` they come last
-        // anyway.
+        // anyway. `Later` is the short one for any earlier large file. Any other wait, such as an error, may not end
+        // soon, and holds no deletion back.
         let waits = matches!(why, Some(WaitReason::BehindLargeFile(_) | WaitReason::Later(_)));
         let local = if waits { self.row_of(id)? } else { None };
         match local.map_or(Ok(None), |local| self.led_to_by(local))? {
@@ -66,10 +68,10 @@ impl Engine {
         self.order.coming_in.link_is_done(id);
     }
 
-    /// Notes that an entry has changed a file. If that is a link which is queued for placing, it counts as waiting from
-    /// now on. Otherwise the deletion of its former target could be placed before the link is first tried. One that is
-    /// not in the queue (`has_turn`) may never be tried, so nothing would end its wait, and deletions would be held up
-    /// until the limit.
+    /// Notes that an entry has changed a file, which may *turn* a link to another target. If it is a link which is
+    /// queued for placing, it counts as waiting from now on. Otherwise the deletion of its former target could be
+    /// placed before the link is first tried. One that is not in the queue (`has_turn`) may never be tried, so nothing
+    /// would end its wait, and deletions would be held up until the limit.
     pub(in crate::engine) fn link_is_turned(&mut self, touch: &Touched) -> Result<(), Fatal> {
         let is_link = |record: &Record| matches!(record.body, Body::Symlink { .. });
         if touch.after.as_ref().is_some_and(is_link) && self.inbound.unplaced.has_turn(touch.id) {
@@ -83,7 +85,8 @@ impl Engine {
         self.order.coming_in.is_link_overdue(id, self.clock.now_ms)
     }
 
-    /// The link of the log that still leads to what a row in the outbox deletes.
+    /// The link of the log that still leads to what a row in the outbox deletes, below it or to a directory above it.
+    /// One that has waited too long does not count.
     pub(in crate::engine) fn link_to_deleted_row(
         &self,
         id: LocalId,
@@ -127,7 +130,8 @@ impl Engine {
             let Some(next) = self.tables()?.at(at, &name)? else { break };
             at = next;
             // A link on the way to its own target must not wait for itself. A row that is not in the outbox cannot be
-            // drafted. One that was only edited or is new has vacated no name, and is no rename.
+            // drafted. Only renames count (`vacated_name`), since those can be held back for the file that takes their
+            // former name, and the link would overtake them.
             if at != link
                 && self.pending.is_queued(at)
                 && let Some(row) = self.row(at)?
@@ -140,7 +144,7 @@ impl Engine {
     }
 
     /// Where the link of a row led when disk and log last agreed about it. The side that has not got the change yet
-    /// still leads there.
+    /// still leads there. `None` if the target is absolute or outside the folder; such a target gets no protection.
     fn led_to_by(&self, id: LocalId) -> Result<Option<RelPath>, Fatal> {
         let Some(row) = self.row(id)? else { return Ok(None) };
         let Some(Body::Symlink { target: to }) = row.base.map(|base| base.view.body) else {

@@ -88,13 +88,15 @@ pub(in crate::engine) struct Order {
     vacated: BTreeMap<LocalId, (Index, u64)>,
     /// When the outdated items of `vacated` are dropped next.
     sweep_ms: u64,
-    /// When the next rename has waited long enough for the second rename of a swap.
+    /// When the next waiting rename may go. In `mv a a.old; mv b a`, the first rename waits a moment for the second, or
+    /// the other hosts would have nothing at `a` in between.
     wake_ms: u64,
 }
 
 impl Order {
-    /// The transfer of a row's large file to the other nodes has ended. The file keeps its turn, since it may be
-    /// offered again, and strict changes must still wait for it.
+    /// The transfer of a row's large file to the other nodes has ended. Changes with a bound stop waiting for it. It
+    /// keeps its *turn*, its place among the large files, since it may be offered again, and strict changes must still
+    /// wait for it.
     pub(in crate::engine) fn offer_over(&mut self, id: LocalId) {
         self.going_out.stop(id);
     }
@@ -103,7 +105,8 @@ impl Order {
     /// that gave the row that name. The time of the row's entry into the outbox would not do: each change of the row
     /// renews that, so its wait might never end.
     fn vacated_for_ms(&mut self, id: LocalId, named: Index, now_ms: u64) -> u64 {
-        // Nothing else removes these items. They are kept well beyond the longest wait, so that none begins anew.
+        // Nothing else removes these items. They are kept for twice `WAIT_MS`, the longest wait that counts from this
+        // time. A rename that waits for a still longer transfer then counts anew.
         if now_ms >= self.sweep_ms {
             self.vacated.retain(|_, (_, since_ms)| now_ms < *since_ms + 2 * WAIT_MS);
             self.sweep_ms = now_ms + WAIT_MS;
@@ -116,7 +119,8 @@ impl Order {
         now_ms.saturating_sub(vacated.1)
     }
 
-    /// Asks for a pass of the engine at this time, unless an earlier one is still to come.
+    /// Asks for a pass of the engine at this time, unless an earlier one is still to come. The later time is not lost,
+    /// since a rename that still waits asks again in that pass.
     fn wake_at(&mut self, at_ms: u64, now_ms: u64) {
         self.wake_ms = if self.wake_ms > now_ms { self.wake_ms.min(at_ms) } else { at_ms };
     }

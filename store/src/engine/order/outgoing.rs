@@ -46,6 +46,8 @@ impl Engine {
     /// begins.
     pub(in crate::engine) fn note_unsent(&mut self, id: LocalId) -> Result<(), Fatal> {
         if let Some(stat) = self.seen_stat(id)?.filter(|stat| stat.size > INLINE_BYTES_MAX) {
+            // The zone is cached. Without it, the changes of its service would not count the file as theirs, and
+            // overtake it.
             self.note_zone(id)?;
             self.give_turn(id, stat);
         }
@@ -64,6 +66,7 @@ impl Engine {
 
     /// From now on, changes with a bound wait for the file of a row too.
     pub(super) fn sets_off(&mut self, id: LocalId) -> Result<(), Fatal> {
+        // The size does not matter here: the copy of a small database is offered too.
         if let Some(stat) = self.seen_stat(id)? {
             self.note_zone(id)?;
             self.give_turn(id, stat);
@@ -100,7 +103,8 @@ impl Engine {
         id: LocalId,
     ) -> Result<Option<Blocker>, Fatal> {
         let blocker = self.held_back_by(id)?;
-        // A link that has waited for too long in all goes, whatever would hold it back.
+        // `link_waits_out` says whether the row still waits. It overrules the blocker only for a link that has waited
+        // for too long in all.
         Ok(if self.link_waits_out(id, blocker.is_some())? { blocker } else { None })
     }
 
@@ -116,8 +120,8 @@ impl Engine {
         if self.pending.is_offered(id) {
             return Ok(None);
         }
-        // A rename or deletion waits for the large file that takes over its name. So does a link whose target such a
-        // rename puts in place.
+        // A rename or deletion waits for the large file that takes over its name, which the other hosts would lack
+        // during the whole transfer. So does a link whose target such a rename puts in place.
         for row in [id].into_iter().chain(self.renamed_on_way_of(id)?) {
             if let Some(blocker) = self.wait_for_heir(row)? {
                 return Ok(Some(blocker));
@@ -201,7 +205,8 @@ impl Engine {
         // The edit can only have to wait if a large file is unsent, or if a walk may still find one.
         let waits = self.order.going_out.expects_any() || !self.knows_order();
         if waits && self.is_strict_row(id)? {
-            // Deletions outside all services wait for the edits of services too.
+            // Only services are exempt from the order of the whole folder. A deletion outside them still follows every
+            // earlier edit, so the edit is noted for the folder too.
             for zone in [Zone::Folder, self.order.services.zone(id)] {
                 self.order.last_edit.insert(zone, (id, now_ms));
             }
@@ -210,11 +215,13 @@ impl Engine {
     }
 
     fn last_edit_for(&self, id: LocalId) -> Option<(LocalId, u64)> {
+        // The scope is the row's zone, or the whole folder while a directory above its service has a change queued.
         self.order.last_edit.get(&self.order.services.scope(id)).copied()
     }
 
     /// The strict edit that has to be proposed before the deletion of a row, because its former version may name the
-    /// deleted file.
+    /// deleted file. Only the last one is remembered. `wait_strictly` also makes the deletion wait for the large files
+    /// that earlier edits wait for.
     pub(in crate::engine) fn edit_before(&self, id: LocalId) -> Result<Option<LocalId>, Fatal> {
         let Some((edit, _)) = self.last_edit_for(id) else { return Ok(None) };
 
@@ -242,9 +249,9 @@ impl Engine {
             return Ok(None);
         }
         let Some(queued_ms) = self.pending.queued_ms(id) else { return Ok(None) };
-        // Each commit queues a database anew, but its copy stays the same and keeps its turn. Otherwise it would move
-        // behind newer large files again and again. That holds only while the copy is on offer: the next one may name
-        // newer files, and has to wait for them.
+        // Each commit queues a database anew, but its copy stays the same and keeps its turn: the time when a majority
+        // had it (`held_ms`). Otherwise it would move behind newer large files again and again. That holds only while
+        // the copy is on offer: the next one may name newer files, and has to wait for them.
         let copied_ms =
             self.databases.held_ms(id).filter(|_| self.contents.snapshots.is_on_offer(id));
         let queued_ms = copied_ms.unwrap_or(queued_ms);
@@ -290,7 +297,8 @@ impl Engine {
     }
 
     /// Whether a row can afford to wait without a bound. It cannot if the outbox is full, or if it is a large file and
-    /// too many slots for offers are taken: the files that it waits for could then never be sent.
+    /// too many slots for offers are taken: the files that it waits for could then never be sent. A file that replaces
+    /// a deleted one asks this before it waits for the databases beside it.
     pub(in crate::engine) fn has_room_to_wait(&self, id: LocalId) -> bool {
         let has_slots = || self.pending.queued_with_majority().count() <= WAITING_LARGE_MAX;
         self.takes_sightings() && (!self.pending.is_offered(id) || has_slots())
@@ -306,7 +314,8 @@ impl Engine {
 
     /// Whether a large file is complete and can be sent, so that a change may wait for it without a bound.
     fn is_on_its_way(&self, id: LocalId) -> bool {
-        // A service's database waits for the files beside it, so they must not wait for it too.
+        // A database in a directory whose writer is this host waits for the files beside it, so they must not wait for
+        // it too.
         if self.is_ordered_database(id) {
             return false;
         }
@@ -336,6 +345,7 @@ impl Engine {
     }
 
     /// The topmost git repository above a row: a directory named `.git`, or one with git's entries, such as a bare one.
+    /// The topmost counts, so that a submodule below `.git` keeps its order with the repository around it.
     pub(in crate::engine) fn repository_of_row(
         &self,
         id: LocalId,

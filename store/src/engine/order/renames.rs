@@ -1,8 +1,9 @@
 //! Keeps later changes behind a rename that waits.
 //!
-//! A rename waits for [a large file that may take its former name](super::vacated_names). But programs put a file in
-//! place by a rename, and then write the file that names it, as git does with an object and a ref. If that later change
-//! went first, other hosts would see a name for a file that they lack.
+//! A rename waits for [a large file that may take its former name](super::vacated_names). Otherwise the other hosts
+//! would lack that name during the transfer. But programs put a file in place by a rename, and then write the file that
+//! names it, as git does with an object and a ref. If that later change went first, other hosts would see a name for a
+//! file that they lack.
 //!
 //! So a *draft*, the next proposal in the making, collects the renames that it passes over, and the rows after them
 //! wait too: for [`ORDER_MS`], or for [`WAIT_MS`] in the same git repository. The limits keep a slow transfer from
@@ -25,7 +26,8 @@ pub(in crate::engine) struct WaitingRenames {
 }
 
 impl Engine {
-    /// Notes that a draft passes over a row, which may have been renamed.
+    /// Notes that a draft passes over a row that waits for a large file. It counts if it was renamed (`vacated_name`),
+    /// whichever large file that is.
     pub(in crate::engine) fn note_waiting_rename(
         &mut self,
         id: LocalId,
@@ -54,6 +56,7 @@ impl Engine {
             if waiting.repositories.is_empty() { None } else { self.repository_of_row(id)? };
         let in_repository = repository.and_then(|repository| waiting.repositories.get(&repository));
         let (rename, most_ms) = match (in_repository, waiting.recent) {
+            // In a repository the long limit applies, since a ref without its object breaks it.
             (Some(rename), _) => (*rename, WAIT_MS),
             (None, Some(rename)) => (rename, ORDER_MS),
             (None, None) => return Ok(None),
@@ -63,8 +66,8 @@ impl Engine {
         if self.file_of(id)?.is_none() && self.is_directory(id)? {
             return Ok(None);
         }
-        // If this row was renamed too, the call starts the clock of its own wait. Otherwise the waits of a series of
-        // renames would add up.
+        // If this row was renamed too, the call starts the clock of its own wait for an *heir*, the file that takes its
+        // former name; the result is not needed. Otherwise the waits of a series of renames would add up.
         self.wait_for_heir(id)?;
         let since_ms = *self.order.behind_renames.entry(id).or_insert(self.clock.now_ms);
         Ok((self.clock.now_ms < since_ms + most_ms).then_some(rename))

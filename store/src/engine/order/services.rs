@@ -123,7 +123,9 @@ impl Engine {
     }
 
     /// The services of other writers for which `wanted` is what is known about programs that read their files on this
-    /// host.
+    /// host. There are none (`DeclaredNone`) if the admin has said so for this host, or for all hosts that have the
+    /// service. The second needs the admin's consent (`AwaitsConsent`) while the rule `defaults` keeps the service at
+    /// the behaviour of an earlier release.
     fn services_with(&self, wanted: Readers) -> impl Iterator<Item = RelPath> {
         let name = self.member_name(self.me);
         let rules = self.index.rules();
@@ -233,6 +235,8 @@ impl Engine {
         let zone = |row: &Placed| -> Result<_, Fatal> {
             Ok(self.path_of_row(row.parent)?.map(|directory| zones.at(&directory.join(&row.name))))
         };
+        // Only the zone of the directory itself is compared. The move of one above a service does not count, so the
+        // pending rows below it keep their zones until they are noted again.
         let has_crossed = zone(before)? != zone(now)?;
         self.order.services.is_outdated |= has_crossed;
         Ok(())
@@ -246,9 +250,11 @@ impl Engine {
         for id in self.pending.ids().collect::<Vec<_>>() {
             self.note_zone(id)?;
         }
+        // These are all files whose contents this host lacks.
         for id in self.order.coming_in.up_to(u64::MAX).collect::<Vec<_>>() {
             self.comes_in(id)?;
         }
+        // These are the changes under `order=strict` that wait to be placed.
         for (id, entry) in self.order.strict.entries().collect::<Vec<_>>() {
             let zone = self.zone_of_file(id)?;
             self.order.strict.enter(id, entry, zone);
@@ -273,7 +279,9 @@ impl Engine {
             let top = self.resolve_local(&self.order.services.zones.directory(zone))?;
             let parents = top.map_or(Ok(Vec::new()), |top| self.rows_above(top))?;
             if parents.iter().any(|id| self.pending.is_queued(*id)) {
-                // A change of a directory above may make the service's files private, so they stay behind it.
+                // A change of a directory above may make the service's files private, so they stay behind it. Only a
+                // queued change counts: it is about to be proposed, while any other could hold the service up for an
+                // unknown time.
                 self.order.services.behind_parents.insert(zone);
             } else {
                 self.pending.sort_as_queued(&mut rows);

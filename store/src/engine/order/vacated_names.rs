@@ -124,6 +124,8 @@ impl Engine {
             return Ok(false);
         }
         let order = &mut self.order;
+        // `named` is the entry that gave the file its name in the log. With it, a further rename gets a wait of its
+        // own.
         let waited_ms = order.vacated_for_ms(id, record.named, self.clock.now_ms);
         let was_bulky = row.seen.as_ref().is_some_and(|seen| is_bulky(&seen.stat));
         // The second rename of a swap may not have happened yet, so each rename waits a moment for it.
@@ -141,8 +143,9 @@ impl Engine {
             return Ok(true);
         }
         // Large files are on their way, and may be part of the swap. A walk may take a moment to report those of a new
-        // directory, so the rename waits a little longer. That of a small file does not, as those are many, and
-        // `follows` keeps a service from waiting for transfers outside its directory.
+        // directory, so the rename waits a little longer: `MISSING_MS`, the time that a vanished file gets to turn up
+        // elsewhere. That of a small file does not, as those are many. `follows` keeps a service from waiting for
+        // transfers outside its directory, since a takeover loses what it has not sent.
         if was_bulky
             && waited_ms < MISSING_MS
             && order.going_out.under_way().any(|file| order.services.follows(id, file))

@@ -26,8 +26,8 @@ impl ApiQueue {
         self.writes.is_empty()
     }
 
-    /// Whether a new write fits. One that returns from a refused proposal is queued in any case: the log may have it,
-    /// so it cannot be answered `Busy`.
+    /// Whether a new write fits. One that returns from a refused proposal is queued without this check (`push_front`).
+    /// An earlier leader may have got that proposal too and still commit it, so `Busy` could be a false answer.
     pub(in crate::engine) fn has_room_for(&self, write: &ApiWrite) -> bool {
         self.bytes + write.bytes() <= API_WAITING_BYTES_MAX
     }

@@ -37,10 +37,12 @@ const VERSIONS_BYTES: usize = 4 * 1024;
 pub(in crate::engine) enum Sent {
     /// It is certainly not in the log, so it can be refused.
     Never,
-    /// It was in one proposal.
+    /// It was in one proposal. If no outcome comes, its client is told that it is unknown. If another attempt is
+    /// committed in its place, that did not have this write, so it is queued again.
     Once,
-    /// The first proposal was refused, but the log may have it all the same. If an earlier attempt turns out to be
-    /// committed, repeating this write could do it twice, so its client is told that the outcome is unknown.
+    /// Its first proposal was refused by one leader, but an earlier leader may have got it too and still commit it. If
+    /// an earlier attempt turns out to be committed, repeating this write could do it twice, so its client is told that
+    /// the outcome is unknown.
     Again,
 }
 
@@ -85,7 +87,8 @@ impl ApiWrite {
         matches!(self.op, Op::Lock(LockOp::Take { .. }))
     }
 
-    /// Whether it renews or releases a lock.
+    /// Whether it renews or releases a lock. Such a write is accepted even during a pause, or a running command would
+    /// lose its lock.
     pub(in crate::engine) fn keeps_lock(&self) -> bool {
         matches!(self.op, Op::Lock(LockOp::Renew { .. } | LockOp::Release { .. }))
     }

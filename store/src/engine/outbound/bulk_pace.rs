@@ -59,7 +59,8 @@ pub(in crate::engine) struct BulkPace {
 }
 
 impl BulkPace {
-    /// Another host has changed files, or a service may do so at any time.
+    /// Another host has changed files. This is also called for each draft of other files while the folder has a
+    /// service, whose changes must not queue behind them on the standbys.
     pub(in crate::engine) fn share(&mut self, now_ms: u64) {
         self.shared_ms = Some(now_ms);
     }
@@ -69,7 +70,8 @@ impl BulkPace {
         self.fastest_us = Some(self.fastest_us.map_or(took_us, |fastest| fastest.min(took_us)));
     }
 
-    /// The number of operations at which a draft takes no further new files.
+    /// The number of operations at which a draft takes no further regular file, be it new, edited or renamed.
+    /// Deletions, directories and links do not end a batch.
     pub(super) fn ops_max(&self, now_ms: u64) -> usize {
         self.lead(now_ms).map_or(usize::MAX, |lead| lead.max(self.ops_min()))
     }
@@ -123,6 +125,7 @@ impl BulkPace {
     /// A node has answered, or cannot be reached if there is no response.
     pub(in crate::engine) fn heard(&mut self, from: NodeId, response: Option<&PeerResponse>) {
         // `Waits` says that the node has not placed the batch yet. After anything else there is nothing to wait for.
+        // The question is not repeated: the node answers again by itself when it has.
         if !matches!(response, Some(PeerResponse::Waits { .. })) {
             self.unanswered.remove(&from);
         }

@@ -123,6 +123,7 @@ impl ChangingFiles {
         let Some(file) = self.attempts.get(&id).filter(|file| file.is_changing()) else {
             return self.plan_in_place(id, stat.size, urgency, now_ms);
         };
+        // The rest grows with the file's size and its last time on the way, so that one file leaves the link to others.
         let (patience_ms, rest_ms) = match urgency {
             Urgency::Normal => (PATIENCE_MS, cost_ms(stat.size, file.travel_ms)),
             Urgency::Flush => (FLUSH_PATIENCE_MS, 0),
@@ -140,6 +141,8 @@ impl ChangingFiles {
             let is_due = is_hurried || (is_overdue && last_ms < due_ms);
             if is_due { 0 } else { last_ms + rest_ms.clamp(REST_MS_MIN, PATIENCE_MS) }
         });
+        // An overdue file is copied even if it has become quiet. The copy is then whole, and no later write can end its
+        // offer.
         if is_overdue && now_ms >= until_ms {
             ReadPlan::Read(Reading::SnapshotAsItIs)
         } else if now_ms >= file.changed_ms + QUIET_MS {
@@ -212,7 +215,8 @@ impl ChangingFiles {
         self.attempts.remove(&id);
     }
 
-    /// When a changing file is copied as it is at the latest; `None` for all other files.
+    /// When the patience with a changing file ends; `None` for all other files. It is copied as it is from then on,
+    /// provided that an attempt has failed and the admin allows such copies of it.
     pub(in crate::engine) fn due_ms(&self, id: LocalId) -> Option<u64> {
         self.attempts
             .get(&id)

@@ -1,4 +1,5 @@
-//! Notices that large files arrive too slowly to be of use. They still move, so nothing else reports them.
+//! Notices that large files arrive too slowly to be of use. While they still move, nothing else reports them. Transfers
+//! that stand still count as slow too.
 
 use pickbox_types::transfers::Direction;
 

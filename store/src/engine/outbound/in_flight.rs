@@ -21,13 +21,16 @@ pub(in crate::engine) struct InFlight {
     pub(in crate::engine) since_us: Vec<u64>,
     /// When it was proposed.
     pub(in crate::engine) sent_us: u64,
-    /// The last entry that was applied when it was proposed. If it is committed, it is in a later one.
+    /// The last entry that was applied when it was proposed. If it is committed, it is in a later one. If this node
+    /// skips that entry by loading another node's state, it looks for the effects of the proposal, and tells them from
+    /// older versions by this index.
     pub(in crate::engine) after: Index,
 }
 
 impl InFlight {
     /// The note for the journal. The log may commit the proposal after this run has ended, and the next run must then
-    /// recognise it as the change of these rows.
+    /// recognise it as the change of these rows. A `Name` needs no mark of its own: its `ProposedRow` says that the
+    /// operation is a move.
     pub(in crate::engine) fn note(&self) -> ProposalNote {
         ProposalNote {
             incarnation: self.proposal.incarnation,

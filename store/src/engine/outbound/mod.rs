@@ -73,8 +73,8 @@ pub(super) struct Outbound {
     /// No rows are drafted before this time. It is set while many rows wait for large files, since each draft would
     /// look at all of them again.
     next_draft_ms: u64,
-    /// Whether the rows of services, which go first, filled the last draft. The next one then takes all rows in their
-    /// order, so that other files are not starved.
+    /// Whether the rows of services filled the last draft. They go first, because a takeover loses what was not sent.
+    /// The next one then takes all rows in their order, so that other files are not starved.
     is_crowded: bool,
     /// Whether the last proposal was a part of a cut. Other work then goes first, so that a long cut cannot keep a lock
     /// from being renewed.
@@ -84,7 +84,8 @@ pub(super) struct Outbound {
     /// that opens this run.
     pub(super) former: Option<ProposalNote>,
     /// Earlier attempts at the next proposal, which a leader has refused. One that had also gone to another leader can
-    /// still be committed, and must then be recognised.
+    /// still be committed, and must then be recognised. Otherwise its files would come back as another host's changes,
+    /// and meet their own rows as conflicts.
     pub(super) refused: Vec<ProposalNote>,
     /// The next proposal gets the serial after this one.
     pub(super) last_serial: Serial,

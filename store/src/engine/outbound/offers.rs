@@ -72,18 +72,23 @@ impl Engine {
     ) -> Result<Option<Ticket>, Fatal> {
         let Some(seen) = &row.seen else { return Ok(None) };
         if let Some(offer) = self.pending.offer(id) {
-            // An offer of the unchanged file goes on. But if it has had its majority, that did not suffice for the
-            // caller, and the worker may report nothing more. Then a new offer is necessary.
+            // An offer of the unchanged file goes on. But if it has had its majority, the caller asks because that is
+            // of no use: the members have changed, or the majority has another content. The worker may report nothing
+            // more then, so a new offer is necessary.
             if offer.stat.same_to_ctime(&seen.stat) && offer.holders.is_none() {
                 return Ok(None);
             }
             self.drop_offer(offer.ticket);
         }
         let Some(path) = self.path_of_row(id)? else {
-            // Its directory is in quarantine, and may wait there for this very file. A pending look brings it into sight.
+            // Its directory is in quarantine, where files cannot be offered. It may wait there for a name that is freed
+            // only when this file is sent. An open request to the watcher makes the engine bring such a directory back
+            // into the folder under a temporary name (`inbound/out_of_sight.rs`).
             return self.ask_examine(row.parent, &row.name).map(|()| None);
         };
-        // A corrupt file must not spread, so a sound copy in staging is offered in its place.
+        // A corrupt file must not spread, so a sound copy in staging is offered in its place. `sound_copy` is `None`
+        // for a healthy file, and while there is no such copy. A draft waits for that copy before it asks for the
+        // offer.
         let (file, expect) = match self.sound_copy(id, row) {
             Some((name, stat)) => (OfferedFile::Staged(name), stat),
             None => (OfferedFile::Live(path), seen.stat),
@@ -130,8 +135,9 @@ impl Engine {
     /// content. Once a majority holds a content, the worker may report nothing more, and a useless offer would seem to
     /// be on its way for ever.
     pub(in crate::engine) fn end_idle_offer(&mut self, id: LocalId, row: &Placed, is_ahead: bool) {
-        // The count of interrupted offers ends when the log has the file as it is. If the log only has a snapshot, a
-        // private copy of a file that keeps changing, the count is still needed.
+        // The count of interrupted offers, which decides that a file is sent from a copy, ends when the log has the
+        // file as it is. If the log only has a snapshot, a private copy of a file that keeps changing, the count is
+        // still needed.
         if !is_ahead && self.contents.snapshots.get(id).is_none() {
             self.contents.changing.forget(id);
         }
@@ -202,13 +208,15 @@ impl Engine {
 
     /// The content worker could not read an offered file as it was seen.
     pub(super) fn offer_failed(&mut self, ticket: Ticket) -> Result<(), Fatal> {
-        // The ticket may be that of a client's write, or of a file that is only hashed here.
+        // The ticket may be that of a client's write, or of a file that is only hashed here. That write is refused.
+        // Cuts have taken the event for their own tickets already.
         self.part_failed(ticket);
         self.end_reading(ticket);
         let Some(id) = self.pending.row_of(ticket) else { return Ok(()) };
         self.drop_offer(ticket);
         if self.row(id)?.is_some_and(|row| row.seen.is_none()) {
-            // The file is known to be gone. A look at its name could find another thing.
+            // The file is known to be gone. A look at its name could only report another file, and would not get this
+            // deletion sent.
             return self.settle(id);
         }
         // The file has probably changed, so nothing is proposed until the watcher has seen it again.

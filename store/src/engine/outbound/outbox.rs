@@ -50,8 +50,9 @@ use crate::placed::LocalId;
 /// If so many rows wait while large files travel, the next draft waits a moment. Each draft looks at all of them again,
 /// and every file that arrives would cause one.
 const WAITING_ROWS_MANY: usize = 128;
-/// The most refused attempts at one proposal that are remembered. Only one that went to two leaders can still be
-/// committed.
+/// The most refused attempts at one proposal that are remembered. One leader may commit what the next one refuses, and
+/// the note then tells which rows are in the log, so that they do not conflict with their own versions. This limit only
+/// bounds the memory; later attempts get no note.
 const REFUSED_MAX: usize = 4;
 
 impl Engine {
@@ -83,6 +84,7 @@ impl Engine {
         let Some(entry) = self.draft_cut()? else { return Ok(()) };
         let mut draft = Draft::default();
         *draft.holders_mut() = entry.holders;
+        // `Forgotten` says that no row or client waits for the outcome. `cuts` follows its entries itself.
         for op in entry.ops {
             draft.push(op, Flight::Forgotten, 0);
         }
@@ -97,6 +99,8 @@ impl Engine {
 
     /// Proposes everything but cuts: rows, writes of clients and housekeeping.
     fn propose_rows_and_writes(&mut self) -> Result<(), Fatal> {
+        // Files that were in the folder before it was replicated are marked in the log, so that an undo keeps them.
+        // That ends here, once all of them are sent.
         self.end_first_files()?;
         self.find_files_to_untrack()?;
         // Each of these is work without a row in the outbox, and would wait for an unrelated edit if it were not
@@ -116,8 +120,9 @@ impl Engine {
             return Ok(());
         }
         let mut draft = Draft::default();
-        // The founder of a cluster keeps its files back until the log has its level, so that the recorded past begins
-        // with an empty folder. Neither that nor a halt stops the rest: a paused node still renews locks.
+        // The founder of a cluster keeps its files back until the log has its level, since changes are recorded only
+        // from a certain level on, and that record should begin with an empty folder. Neither that nor a halt stops the
+        // rest: a paused node still renews locks.
         if self.may(Activity::Propose) && !self.awaits_first_level() {
             self.draft_folder_changes(&mut draft)?;
         }
@@ -147,8 +152,9 @@ impl Engine {
             return self.draft_directory_times(draft);
         }
         if self.outbound.pace.waits(self.clock.now_ms) {
-            // The other hosts have yet to place an earlier batch. Services need not wait for that, unless files have to
-            // be untracked, which must precede all rows.
+            // The other hosts have yet to place an earlier batch. Services need not wait for that, unless ignored files
+            // have to leave the log first: a new file may need one of their names. Only the full draft below removes
+            // them, a limited number at a time.
             if !self.has_files_to_untrack() {
                 self.draft_between_batches(draft)?;
             }
@@ -161,6 +167,7 @@ impl Engine {
         self.draft_rows(draft)?;
         self.draft_directory_times(draft)?;
         // An edit that another host's rename has carried off, such as into a backup, gets a conflict copy at its path.
+        // One that does not fit stays due for the next draft.
         for (op, bytes) in self.copies_of_edits()? {
             if draft.has_room(bytes) {
                 draft.push(op, Flight::Forgotten, bytes);
@@ -176,8 +183,8 @@ impl Engine {
         let is_one_service =
             queues.first().map_or(0, |first| first.rows.len()) == self.pending.queued_count();
         if !is_one_service && !self.order.services.zones().is_empty() {
-            // Beside a service, other files always go in small batches. Otherwise standbys would get a backlog to place
-            // before the service's next change, or before a takeover.
+            // Beside a service, other files always go in small batches, which `share` switches on for a while.
+            // Otherwise standbys would get a backlog to place before the service's next change, or before a takeover.
             self.outbound.pace.share(self.clock.now_ms);
         }
         // The queue of the whole folder has the rows of services too. It is used alone if services have filled the last
@@ -209,7 +216,8 @@ impl Engine {
         // other files, and the cuts, which decide whose rows are sent singly.
         self.begin_commit_order();
         self.step_cuts(CutEvent::BeforeFiles)?;
-        // Edited ignore files head each batch, because the rows that their rules would ignore wait for them.
+        // Edited ignore files head each batch, because the rows that their rules would ignore wait for them: a secret
+        // must not be sent ahead of its rule. `rules_to_come` are those rules.
         let edited_rules = self.edited_rules();
         draft.rules = self.rules_to_come()?;
         let mut queues = queues.into_iter();
@@ -247,13 +255,15 @@ impl Engine {
             let is_urgent = draft.needed_by_offers.contains(&id);
             let is_large = is_urgent || self.pending.is_offered(id);
             if !is_large && let Some(first) = self.large_file_before(id) {
-                // A small change must not overtake a large file that was saved before it. Such rows keep their places in
-                // the outbox, and all of them are released together.
+                // A small change must not overtake a large file that was saved before it. Such rows keep their places
+                // in the outbox, and all of them are released together. This wait is short and holds all later rows
+                // back too, so it needs neither `sees_all` nor a note in `renames`.
                 self.pending.note_blocker(id, Blocker::LargeFile(Some(first)));
                 continue;
             }
             let drafted = if self.waits_for_cuts(id)? {
-                // Its service is about to get cuts again, and a single file would mix two of its moments.
+                // Its service has sent single files for a time, and is about to get cuts again. The first cut carries
+                // this row; sent alone, it would mix two moments of the service.
                 Drafted::Blocked(Blocker::Cuts)
             } else if !is_large
                 && !draft.is_done(id)
@@ -271,7 +281,9 @@ impl Engine {
                 // deletion waits for the databases.
                 Drafted::Blocked(Blocker::Commits)
             } else if let Some(link) = self.link_to_deleted_row(id)? {
-                // The link would lead nowhere on the other hosts until its own change arrives.
+                // This row deletes what a symlink still leads to in the log, while the link's own change waits. The
+                // link would lead nowhere on the other hosts. This wait has a time limit, so urgent rows need no
+                // exemption.
                 Drafted::Blocked(Blocker::Link(link))
             } else {
                 self.draft_with_successors(id, is_large, draft)?
@@ -308,6 +320,8 @@ impl Engine {
                     waiting += 1;
                 }
                 Drafted::Taken => {
+                    // The row no longer waits behind a rename. Any *ring* of renames that it needed, such as a swap, is
+                    // complete. Without the second call, a later ring that fails would take this one back too.
                     self.order.leaves_outbox(id);
                     draft.ring_is_closed();
                 }
@@ -322,7 +336,8 @@ impl Engine {
     /// Puts a row into a draft. A service's database takes its *successors* along: files that have reused the name of a
     /// deleted one, and that this version of the database may name while the former version names the deleted file.
     ///
-    /// The successors come first, so those that do not fit into the database's change go just before it.
+    /// The successors come first, so those that do not fit into the database's change go just before it. They are not
+    /// taken back from a full draft, or a database with too many of them could never be sent.
     fn draft_with_successors(
         &mut self,
         id: LocalId,
@@ -353,7 +368,8 @@ impl Engine {
         Ok(Drafted::Taken)
     }
 
-    /// Whether a row is a regular file. A batch ends only before one, so that the steps of a swap stay together.
+    /// Whether a row is a regular file. A batch ends only before one, so that the deletions, directories and links of a
+    /// swap of releases stay together.
     fn brings_file(&self, id: LocalId) -> Result<bool, Fatal> {
         Ok(self.seen_stat(id)?.is_some_and(|stat| stat.kind == pickbox_types::stat::Kind::File))
     }
@@ -373,11 +389,12 @@ impl Engine {
 
     /// Adds the times of the directories that users changed.
     fn draft_directory_times(&mut self, draft: &mut Draft) -> Result<(), Fatal> {
-        // This is not noted while the rows are drafted: a directory that the draft takes back again would have its time
-        // sent in every pass.
+        // A directory that the log gets from this node needs its time sent too. This is not noted while the rows are
+        // drafted: a directory that the draft takes back again would have its time sent in every pass.
         for id in draft.directories() {
             self.directory_proposed(id);
         }
+        // A directory that neither the log nor this draft has is skipped. It is noted again when it is proposed.
         while draft.has_room(0)
             && let Some((id, mtime)) = self.next_directory_time(|id| draft.makes(id))?
         {
@@ -394,6 +411,7 @@ impl Engine {
 
     /// Proposes a draft with this time of day, in milliseconds since 1970.
     fn send_at(&mut self, draft: Draft, wall_ms: u64) -> Result<(), Fatal> {
+        // Each path has a budget of versions, so that programs on two hosts cannot answer each other at full speed.
         for path in draft.versions() {
             self.outbound.traffic.pace.went(path, self.clock.now_ms);
         }
@@ -413,6 +431,7 @@ impl Engine {
             since_us.extend(self.pending.send(row.id));
         }
         let sent_us = self.clock.now_us;
+        // If this node misses the entry of the proposal, it looks for its effects only after this index.
         let after = self.index.position().index;
         let in_flight = InFlight { proposal: proposal.clone(), flights, since_us, sent_us, after };
         self.note_flight(Some(&in_flight));
@@ -455,6 +474,7 @@ impl Engine {
             draft.gives_lock |= write.takes_lock();
             // The peers must keep its large contents until the outcome is known.
             self.contents.undecided_offers.extend(write.large.keys());
+            // From now on the log may have the write, so its client can no longer be told that it had no effect.
             write.goes_out();
             let op = write.op();
             draft.push(op, Flight::Api(write), bytes);
@@ -490,7 +510,7 @@ impl Engine {
     }
 
     /// Puts the writes of a proposal back into their queue. Its rows are compared anew instead of being repeated, since
-    /// the folder may have changed.
+    /// the folder may have changed. A `Name` is a row of which only the rename was proposed.
     pub(in crate::engine) fn give_back(&mut self, in_flight: InFlight) -> Result<(), Fatal> {
         self.note_flight(None);
         self.disk.times.send_again(self.clock.now_ms);
@@ -509,8 +529,9 @@ impl Engine {
         for id in rows.into_iter().rev() {
             self.pending.land(id);
 
-            // After a takeover of another node's state, the log may have the change all the same. So the other nodes
-            // keep the content, and it is offered again if it is still needed.
+            // This is also called after loading another node's whole state, which may have the change all the same.
+            // (The clients were then told that the outcome is unknown, so their writes are not repeated.) So the other
+            // nodes keep the content, and it is offered again if it is still needed.
             self.end_proposed_offer(id);
             self.settle(id)?;
         }

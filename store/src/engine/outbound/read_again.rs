@@ -67,7 +67,8 @@ impl Engine {
     fn note_look(&mut self, id: LocalId, row: &Placed, look: Look) -> Result<(), Fatal> {
         // A node that *adopts* a folder first compares the files that were in it with the log, so it waits for their
         // looks. It must not wait for a file outside the folder: that comes back only when placing goes on, which is
-        // after the adoption.
+        // after the adoption. Nor does it wait for a file that has changed since the adoption began (not `is_old`),
+        // which a busy program could keep up for ever.
         let delays_adoption = row.seen.as_ref().is_some_and(|seen| self.is_old(seen))
             && self.path_of_row(row.parent)?.is_some();
         self.pending.await_look(id, Look { delays_adoption, ..look });
@@ -80,7 +81,8 @@ impl Engine {
         let late: Vec<_> = late.map(|(id, _)| id).collect();
         for id in late {
             if self.flush_rule(id) == FlushRule::NamesOpen {
-                // A program has the file open. That time must not be reported as a stall of this node.
+                // The row waits because a program has the file open; `NamesOpen` is how a flush treats just that wait.
+                // That time must not be reported as a stall of this node.
                 self.pending.excuse(id);
             }
             self.pending.end_look(id);

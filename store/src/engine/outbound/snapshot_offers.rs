@@ -48,6 +48,7 @@ impl Engine {
             return Ok(true);
         }
         let Some(hint) = sighted else { return Ok(false) };
+        // Asks whether a flush waits for this row.
         let is_flushed = self.clients.barriers.flushes.wait_for(id);
         let urgency = if is_flushed { Urgency::Flush } else { Urgency::Normal };
         let now_ms = self.clock.now_ms;
@@ -55,6 +56,8 @@ impl Engine {
             ReadPlan::Read(reading) => {
                 let peers = self.peers();
                 let quorum = self.quorum();
+                // No offer begins if one of the unchanged file is under way, or if its directory is in quarantine.
+                // `offer_to` has then asked for another look, so the caller need not.
                 if self.offer_to(id, row, reading, peers, quorum)?.is_some() {
                     self.contents.changing.offered(id, stat, reading, now_ms);
                     if reading != Reading::InPlace {
@@ -95,7 +98,8 @@ impl Engine {
         let stays = if is_on_offer {
             // A snapshot that was taken only because the file stayed open is given up when the file is closed: a long
             // download is complete then, and must not wait for its first half. The snapshot of a database, or of a file
-            // that keeps changing, stays, since a newer one would be outdated just as soon.
+            // that keeps changing, stays, since a newer one would be outdated just as soon. `HOT` says that a program
+            // still has the file open for writing.
             let is_closed = sighted.is_some_and(|hint| !hint.has(Hint::HOT));
             !is_closed || snapshot.is_of_database() || self.contents.changing.due_ms(id).is_some()
         } else {
@@ -107,13 +111,15 @@ impl Engine {
             snapshot.has(row.base.as_ref().map(|base| &base.view.body))
                 && (body.is_none() || snapshot.has(body))
         };
-        // A snapshot does not fit after a rename or a change of permissions: older bytes must not appear under those.
+        // A snapshot does not fit after a rename or a change of permissions: half a download would show under its final
+        // name, or bytes that were private would get new readers.
         if !stays || !snapshot.fits(row) {
             if is_on_offer {
                 self.cancel_offer(id);
             }
             return self.end_snapshot(id, row).map(drop);
         }
+        // The row gets the content, size and times of the copy once a majority holds it, and has no content until then.
         if row.seen.as_mut().is_some_and(|seen| snapshot.show(seen)) {
             self.set_row(id, Some(row))?;
         }
@@ -137,12 +143,15 @@ impl Engine {
         // access list.
         let may_propose = snapshot.is_held()
             || (snapshot.fits_stat(&stat) && self.has_attributes_of_row(row, &stat));
+        // If it may not, the offer ends without an alarm, and the file is looked at and copied again.
         let snapshot = match self.contents.snapshots.get_mut(id) {
             Some(snapshot) if may_propose => snapshot,
             _ => return self.offer_failed(ticket),
         };
         snapshot.hold(stat, Body::File { size, content });
         self.database_copy_is_held(id, row, size);
+        // The first scan reads files again whose times could hide a write from around the last stop. This copy was made
+        // in this run, so it has any such write.
         self.lifecycle.racy.was_read(id);
         self.pending.offer_is_held(id, Holders { content, nodes: holders });
         self.settle(id)
@@ -160,6 +169,8 @@ impl Engine {
     }
 
     /// A change of a row is in the log. Later changes stop waiting for it, and its next version is spaced from now on.
+    /// After a snapshot the file still counts as changing, and rests by how long the copy travelled. After a reading in
+    /// place it does not, and only spends its budget.
     pub(in crate::engine) fn large_file_landed(&mut self, id: LocalId) {
         self.order.content_is_sent(id);
         if self.contents.snapshots.get(id).is_some() {

@@ -40,7 +40,8 @@ pub(super) struct OfferedSnapshot {
 
 impl OfferedSnapshot {
     /// Whether the copy may be proposed for a row. Older bytes must not appear under a name or with permissions that
-    /// the file got only later.
+    /// the file got only later: half a download would show under its final name, or private bytes would get new
+    /// readers. The inode is not compared, so a file that is replaced all the time is still sent.
     pub(super) fn fits(&self, row: &Placed) -> bool {
         let Some((then, now)) = self.offered.seen.as_ref().zip(row.seen.as_ref()) else {
             return false;
@@ -90,6 +91,8 @@ impl OfferedSnapshot {
     /// majority holds the copy, the content is unknown. The inode stays the current one, so that renames are still
     /// recognised. Returns whether `seen` changed.
     pub(super) fn show(&mut self, seen: &mut Seen) -> bool {
+        // `seen` has the times of the copy already. Comparing those below could mark the copy as outdated for no
+        // reason.
         if self.has(seen.body.as_ref()) {
             return false;
         }

@@ -27,7 +27,8 @@ pub(in crate::engine) struct StagingGc {
     /// The queue.
     waiting: VecDeque<GcCandidate>,
     /// The contents that the start found in staging. They are checked once, apart from the queue, since it is not known
-    /// what brought them.
+    /// what brought them. One that a file still needs stays for its placing. The others go into the history, from where
+    /// the worker copies one back if an offer needs it.
     found: Vec<ContentId>,
 }
 

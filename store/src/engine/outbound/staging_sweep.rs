@@ -30,7 +30,9 @@ enum StillNeeded {
 
 impl Engine {
     /// Moves the contents that the start found and that no file needs into the history. The offers that brought them
-    /// are not known any more, and may be over. If an offer still needs a content, the worker copies it back.
+    /// are not known any more, and may be over. They are not deleted, since this node may count as a holder for an
+    /// entry that is still to come. If an offer still needs a content, the worker copies it back. Their authors are
+    /// unknown, so this node stands in, and no peer's offer counts as used.
     pub(in crate::engine) fn retire_found(&mut self) -> Result<(), Fatal> {
         for content in self.contents.staging_gc.take_found() {
             if self.unplaced_size(content)?.is_none() {
@@ -55,7 +57,8 @@ impl Engine {
         self.inbound.stuck.wants(content) || self.is_wanted_in_staging(content)
     }
 
-    /// Whether a repair or a client waits for a content. They read it from staging.
+    /// Whether a repair or a client waits for a content. They read it from staging. A client waits to read it, or for a
+    /// transaction that restores it (`drafts`).
     pub(in crate::engine) fn is_wanted_in_staging(&self, content: ContentId) -> bool {
         self.scrubs.wants(content)
             || self.clients.content_reads.wait_for(content)
@@ -65,6 +68,7 @@ impl Engine {
     /// Why a candidate cannot be released yet; `None` if it can.
     fn why_still_needed(&self, candidate: GcCandidate) -> Result<Option<StillNeeded>, Fatal> {
         let GcCandidate { content, source, after } = candidate;
+        // `after` comes with the end of a peer's offer: it is the last entry that may name the content.
         if after > self.index.position().index {
             return Ok(Some(StillNeeded::EntryToCome));
         }
@@ -108,7 +112,9 @@ impl Engine {
                 self.out.push_back(Outgoing::Content(ContentCommand::Forget { origin, id }));
             }
             self.contents.transfers.fetching.remove(&content);
+            // This forgets a failure of the fetch, which the status would otherwise go on reporting.
             self.contents.transfers.fetch_over(content);
+            // The worker deletes the content, unless another offer of a peer still needs it.
             self.out.push_back(Outgoing::Content(ContentCommand::Release(content)));
         }
         Ok(())

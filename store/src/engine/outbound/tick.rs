@@ -17,6 +17,9 @@ impl Engine {
         // No event says that a content in staging has become useless, that a pause between two drafts or batches is
         // over, or that a row has waited long enough. So all of these are polled. So are files that have become
         // ignored: they leave the log in batches (`has_files_to_untrack`), and no row in the outbox stands for them.
+        // `next_draft_ms` ends a pause while many rows wait for large files, and `pace.waits` is the wait for other
+        // hosts to place a batch. `wants_draft` is true for any queued row, except those that wait for a transfer or a
+        // person.
         let waits = !self.contents.staging_gc.is_empty()
             || self.clock.now_ms < self.outbound.next_draft_ms
             || self.outbound.pace.waits(self.clock.now_ms)

@@ -86,13 +86,16 @@ impl Transfers {
             && self.refusals(id).all(|(_, reason)| reason == OfferRefusal::Busy)
     }
 
-    /// Whether an open offer needs a node that is not receiving anything.
+    /// Whether an open offer needs a node that is not receiving anything. An offer is *open* once it has left the
+    /// worker's queue, and its flag says whether it advances. One that is still queued is not listed, and is never
+    /// stalled itself.
     pub(in crate::engine) fn is_offer_stalled(&self, ticket: Ticket) -> bool {
         self.advancing.open.get(&ticket) == Some(&false)
     }
 
     /// Whether all fetches only take time: none has failed, bytes arrive, and each fetch under way gets them or waits
     /// behind another transfer from the same node. So one transfer that advances cannot hide another that has stalled.
+    /// A fetch that the worker was too busy to take is asked for again, and is not noted in `missing`.
     pub(in crate::engine) fn is_receiving(&self) -> bool {
         let incoming =
             || self.progress.iter().filter(|transfer| transfer.direction == Direction::In);
@@ -197,7 +200,8 @@ pub(in crate::engine) fn large_content(body: &Body) -> Option<ContentId> {
 /// With this hint, a receiver may write the new bytes into its *spare*: the file of the version before that one, which
 /// it has kept. A reader from that time may still hold pages of the spare. So the hint is only given if all three
 /// versions have the same permissions, or private bytes could reach that reader. The sender checks this because a
-/// receiver may not have learnt of new permissions yet.
+/// receiver may not have learnt of new permissions yet. If the list of old versions has no row for the oldest of the
+/// three, its permissions are not checked.
 pub(in crate::engine) fn basis_of(
     index: &IndexDb,
     row: &Placed,

@@ -53,6 +53,7 @@ impl Engine {
             return Ok(());
         }
         self.ending.waiting.push((request, self.clock.now_ms + SPACE_WAIT_MS));
+        // A snapshot has the index of the entry before the one that made it, so this covers even the newest.
         self.snapshot_ends(name, self.index.position().index);
         // The other disks may be full too, and the deletion needs a majority that can store it.
         self.announce_deletion(name)
@@ -79,6 +80,8 @@ impl Engine {
         if self.index.level() < Level::UNTRACK {
             return Ok(());
         }
+        // No response comes, so the request needs no number (0). It is sent once: a full node that misses it keeps the
+        // contents until it has space for the entry, or the deletion is asked for there.
         let before = self.index.position().index;
         self.peers().into_iter().try_for_each(|peer| {
             self.ask_peer(peer, 0, PeerRequest::SnapshotEnds { name: name.clone(), before })
@@ -127,7 +130,8 @@ impl Engine {
         }
         if is_full {
             // The deletion cannot be applied while the disk is full, so its time has not begun. Otherwise the snapshot
-            // could count again before its space was freed.
+            // could count again before its space was freed. That also holds after the client was refused above: the
+            // contents stay given up, and its message says so.
             self.ending.until_ms = now_ms + DELETION_WAIT_MS;
         } else if self.ending.deadline().is_some_and(|until_ms| until_ms <= now_ms) {
             self.ending.snapshots.clear();

@@ -75,6 +75,8 @@ impl Engine {
                 self.index.moment(&at, clock)?.map(PastAnswer::Moment).map_err(FileRefusal::Past)
             }
             PastQuery::Tree(query) => self.tree_page(&query)?.map(PastAnswer::Tree),
+            // The plain form has only the changes that a folder shows, and no notes. `NotedChanges` can also ask for
+            // the times of directories, or only for restores and undos (*jobs*).
             PastQuery::Changes(query) => self
                 .change_page(&query, ChangeScope::Files)?
                 .map(|noted| PastAnswer::Changes(noted.page)),
@@ -157,6 +159,8 @@ impl Engine {
         let mut room = PageRoom::default();
         let next = self.index.search_changes((query, scope), |row| {
             let ChangeRow { head, file, before, after, job, more } = row;
+            // A note says why a change is no edit of a user, as for a file that was there before its folder was
+            // replicated.
             notes.push(more.note);
             let ChangeHead { key, node, wall_ms, path, from } = head;
             from.iter().chain([&path]).for_each(|path| room.count_path(path));
@@ -172,13 +176,16 @@ impl Engine {
             room.end_item()
         })?;
         let index = self.index.position().index;
+        // A range that reaches into pruned entries is not refused: the search begins after this entry, and the client
+        // is told so.
         let exact_since = past.exact_since();
         let states = changes.iter().map(|change| self.state_of(change.after.as_ref()));
         let states = states.collect::<Result<_, _>>()?;
         Ok(Ok(NotedPage { page: ChangePage { index, exact_since, changes, states, next }, notes }))
     }
 
-    /// Whether the result of a change is the present state of its file, and else whether its bytes are here.
+    /// Whether the result of a change is the present state of its file, and else whether its bytes are here. `Gone`
+    /// speaks only for this node: another one may still have them.
     fn state_of(&self, after: Option<&PastEntry>) -> Result<Availability, Fatal> {
         let Some(after) = after else { return Ok(Availability::Gone) };
         // A change of attributes alone leaves the version's number as it is, so they are compared too. Otherwise a

@@ -51,7 +51,8 @@ impl Engine {
     }
 
     /// Proposes an operation like a client's write, with a placeholder as its query. Nobody waits for the answer: if
-    /// the operation is refused, the next check finds the same need.
+    /// the operation is refused, the next check finds the same need. Nothing prevents a duplicate while the first is
+    /// not applied. It only costs an entry, since the log works out what is due or old when it applies each.
     pub(in crate::engine) fn propose_upkeep(&mut self, op: Op) {
         let reply = Box::new(|_: Answer| ());
         let request = Request { query: Query::Status, freshness: Freshness::Local, reply };

@@ -131,6 +131,7 @@ impl Explanation {
         let now_ms = facts.now_ms();
         let gates = facts.halts();
         match wait {
+            // What the look finds has to be proposed. A pause or a missing folder stops that, for example.
             Wait::Look { at_ms } => {
                 Self::of_look(facts.obstacle(id), at_ms, now_ms).needs(Activity::Propose, gates)
             }
@@ -168,6 +169,8 @@ impl Explanation {
                     .action(action)
                     .reported()
             }
+            // `Commit` is stopped without a leader, for example, or while a full disk keeps the node from applying
+            // entries. The change could not go on then, however the transfer does.
             Wait::Offered | Wait::Queued(Some(Blocker::Content)) => {
                 let transfer = facts.outgoing(id);
                 Self::of_transfer(Reason::Offered(transfer.text.clone()), transfer)
@@ -327,6 +330,7 @@ impl Explanation {
                 health: HealthRule::Patient,
                 ..queued("was renamed, and is waiting until the file is sent under its new name")
             },
+            // Unlike `StrictOrder`, the wait for an earlier large file has a time limit.
             Blocker::LargeFile(_) => {
                 queued("is waiting for a large file that was saved earlier, or for a rename")
             }
@@ -335,6 +339,8 @@ impl Explanation {
                 ..queued("depends on a change that is waiting for a large file (rule order=strict)")
             },
             Blocker::StrictOrder(_) => Self { health: HealthRule::Patient, ..queued(STRICT_ORDER) },
+            // A database waits for the new files that it may name, and a deletion for the databases that may still name
+            // its file.
             Blocker::Commits => queued(
                 "is waiting so that the SQLite databases of its directory name no missing file on the other hosts",
             ),
@@ -366,7 +372,7 @@ impl Explanation {
     }
 
     fn of_quarantined(why: Quarantined, now_ms: u64, gates: Gates) -> Self {
-        // A flush passes only what is known to have no edit.
+        // A flush passes only what has no edit so far. One that a program may still make is later than the flush.
         let passing = |code, text: Text| Self { flush: FlushRule::Passes, ..Self::new(code, text) };
         let failed = |errno: Errno, what: &str| {
             let code = Reason::Blocked("STATE-DIR/quarantine".to_owned(), errno.raw_os_error());
@@ -456,10 +462,13 @@ impl Explanation {
             Some(WaitReason::Account(unknown)) => Self::of_account(unknown),
             Some(WaitReason::Row(row)) => Self::of_row_in_the_way(facts.reason_of(*row)),
             Some(WaitReason::Look(..)) => Self::new(Reason::EditFirst, BEING_EXAMINED),
+            // That version is still in staging, because the disk has refused the move.
             Some(WaitReason::Stranded) => Self::new(
                 Reason::EditFirst,
                 "is waiting until its previous version can be moved to WORK-DIR/quarantine",
             ),
+            // `Later` only keeps the order of the log, while `BehindLargeFile` leads to the large file, as a symlink
+            // does. For a user the cause is the same.
             Some(WaitReason::Later(_) | WaitReason::BehindLargeFile(_)) => {
                 let text = "is waiting for a large file that was saved earlier".to_owned();
                 let is_moving = facts.has_moving_transfers();
@@ -525,6 +534,7 @@ impl Explanation {
         if *why == DatabaseWait::Moment {
             return Self::new(Reason::Placing, text);
         }
+        // The daemon's own write into the open database takes as long as the disk needs.
         if *why == DatabaseWait::Writing {
             return Self { health: HealthRule::Patient, ..Self::new(Reason::Placing, text) };
         }
@@ -559,8 +569,9 @@ impl Explanation {
         Self { next: NextStep::Action(action.into()), ..self }
     }
 
-    /// Marks work whose cause has its own place in the reports, such as a hold. So a flush does not wait for it, and
-    /// the verdict does not report it a second time.
+    /// Marks work that a flush does not wait for, and that the verdict does not report as a stall. Usually its cause
+    /// has its own place in the reports, such as a hold. The watch for a possible writer needs none, since it ends by
+    /// time.
     fn reported(self) -> Self {
         Self { flush: FlushRule::Passes, health: HealthRule::Patient, ..self }
     }

@@ -153,7 +153,8 @@ impl Pending {
     pub(super) fn reason(&self, id: LocalId) -> Option<Wait> {
         match self.table.get(id)?.reason()? {
             // The hold was decided after the last draft. With the outdated blocker, the reports would ask a person
-            // about a hold that is gone, and a flush would not wait for the row.
+            // about a hold that is gone, and a flush would not wait for the row. While another hold is open, the
+            // blocker stays until the next draft.
             Wait::Queued(Some(Blocker::HeldDeletion)) if self.held_count() == 0 => {
                 Some(Wait::Queued(None))
             }
@@ -335,7 +336,8 @@ impl Pending {
         }
     }
 
-    /// A draft passed over a row, which keeps its place.
+    /// A draft passed over a row, which keeps its place. That is for a row behind a large file: at the end of the
+    /// outbox, it would leave after changes that were saved later.
     pub(super) fn note_blocker(&mut self, id: LocalId, blocker: Blocker) {
         if let Stage::Queued(turn) = self.stage(id)
             && turn.blocker != Some(blocker)
@@ -353,6 +355,8 @@ impl Pending {
         self.table.update(id, |work| {
             work.stage = Stage::InFlight;
             work.prerequisites = None;
+            // A draft takes a directory only after the deletions that it waited for, so a failed proposal need not wait
+            // for them again.
             work.is_exposed = false;
         });
         since_us
@@ -582,6 +586,7 @@ impl Pending {
     pub(super) fn awaited_deletions(&self, id: LocalId) -> &[LocalId] {
         match self.table.get(id).and_then(|work| work.prerequisites.as_deref()) {
             Some(Prerequisites::Search(search)) => &search.rows,
+            // `Reported`: the watcher has reported all deletions below it, but the next draft has yet to collect them.
             Some(Prerequisites::Reported) | None => &[],
         }
     }
@@ -614,7 +619,8 @@ impl Pending {
         self.table.get(id).is_some_and(|work| work.look.is_some())
     }
 
-    /// Whether the look at a row was put off to space its versions.
+    /// Whether the look at a row was put off because its file keeps changing, so that not each change is sent as a
+    /// version.
     pub(super) fn is_resting(&self, id: LocalId) -> bool {
         self.table.get(id).and_then(|work| work.look).is_some_and(|look| look.is_rest)
     }
@@ -660,7 +666,8 @@ impl Pending {
 
 // Offers of large files.
 impl Pending {
-    /// The file of a row, which had this `stat`, is offered to other nodes. An earlier offer must have been ended.
+    /// The file of a row, which had this `stat`, is offered to other nodes. The caller must have ended an earlier
+    /// offer, since the content worker is not told here. Ending it again only keeps `tickets` consistent.
     pub(super) fn begin_offer(&mut self, id: LocalId, ticket: Ticket, stat: Stat) {
         self.end_offer(id);
         self.tickets.insert(ticket, id);

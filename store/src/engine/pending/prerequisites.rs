@@ -13,7 +13,8 @@ use crate::placed::LocalId;
 #[derive(Debug)]
 pub(in crate::engine) enum Prerequisites {
     /// The watcher had reported all deletions below the directory when it was moved. So they can be collected from the
-    /// pending work, without a search of the directory. That has not happened yet.
+    /// pending work, without a search of the directory. That has not happened yet. The watcher vouches for this only at
+    /// a rename of which it saw both halves, and not at a change of permissions.
     Reported,
     /// They are being collected, or waited for.
     Search(DeletionSearch),
@@ -27,6 +28,7 @@ pub(in crate::engine) struct DeletionSearch {
     /// Rows that were found deleted and may not be committed yet.
     pub(in crate::engine) rows: Vec<LocalId>,
     /// When the search last went on, in milliseconds of this run. The wait for deletions that the watcher has not
-    /// reported is limited from then on.
+    /// reported is limited from then on, since such a report may never come. The directory then goes ahead of them.
+    /// Deletions that the engine knows are awaited without a limit.
     pub(in crate::engine) searched_ms: u64,
 }

@@ -26,7 +26,8 @@ pub(in crate::engine) enum Wait {
     Queued(Option<Blocker>),
     /// It is proposed and not committed.
     InFlight,
-    /// The log cannot take it as it is.
+    /// The log cannot take it as it is, for example because its path is too long. It is tried again when it is next
+    /// compared, as after a change of the file.
     Refused,
     /// It was in the folder before the node joined, and differs from the log.
     AwaitsOperator,
@@ -51,7 +52,8 @@ pub(in crate::engine) enum Blocker {
     /// before, or one that it leads to. The large file is the given row or below it. Without a row, the wait ends by
     /// time.
     LargeFile(Option<LocalId>),
-    /// The rule `order=strict` applies to it, and this earlier change is not committed yet. Without one, it waits for a walk.
+    /// The rule `order=strict` applies to it, and this earlier change is not committed yet. Without one, it waits for
+    /// the end of a walk, which may still find earlier large files.
     StrictOrder(Option<LocalId>),
     /// It is in the directory of a service that this host writes, where no SQLite database may name a missing file on
     /// another host. So a database waits for new files, and a deletion for the databases.
@@ -73,7 +75,8 @@ pub(in crate::engine) enum Blocker {
     Directory,
     /// It depends on the change of this row, which frees its name, for example.
     Needs(LocalId, Delay),
-    /// It is a new directory, about to be merged into this one of the log.
+    /// It is a new directory, about to be merged into this one, which the log has renamed to its name. If it were sent,
+    /// the log would answer with that directory, which has a row already, and it would be sent again and again.
     Merge(FileId),
     /// Its own file has to be examined, weighed or brought back from quarantine.
     Unsettled,
@@ -104,7 +107,8 @@ pub(in crate::engine) enum Quarantined {
     Writer,
     /// It is a former version that a mount of this single file still shows.
     Mounted,
-    /// It is a former version of a database, to which a connection has committed nothing.
+    /// It is a former version of a database, to which a connection has committed nothing. The connection is still open
+    /// and may yet commit, so the file cannot go to the history.
     Reader,
     /// It is a former version of a database, to which a connection has committed. Those commits reach no other host
     /// while it is open.
@@ -146,6 +150,8 @@ impl Blocker {
             // hold, a flush would otherwise wait for a row that only a person can free.
             Self::HeldDeletion | Self::Needs(..) => self,
             Self::StrictOrder(_) => Self::Needs(row, Delay::StrictOrder),
+            // With this delay the row keeps its place in the outbox, so that later changes stay behind it. With `Other`
+            // it goes to the end.
             Self::Content | Self::LargeFile(_) => Self::Needs(row, Delay::LargeFile),
             _ => Self::Needs(row, Delay::Other),
         }

@@ -9,7 +9,8 @@ pub(in crate::engine) const REPEATS_MAX: u32 = 16;
 /// The pause between further attempts.
 pub(in crate::engine) const REST_MS: u64 = 10_000;
 
-/// The repetitions of one step.
+/// The repetitions of one step. The owner drops them whenever the step makes progress, so real edits of a busy file
+/// never add up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::engine) struct Repeats {
     count: u32,

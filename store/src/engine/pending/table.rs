@@ -153,7 +153,8 @@ impl WorkTable {
         let was_excused = work.waits_for_others();
         let result = change(work);
         // The time spent waiting for a person or a program is no stall, so the age of the work starts anew. Otherwise a
-        // row would be reported as stalled as soon as its hold is approved.
+        // row would be reported as stalled as soon as its hold is approved. It starts anew at each change during such a
+        // wait, so the last one, which ends the wait, counts.
         if was_excused {
             work.since_ms = self.now_us / 1_000;
         }
@@ -172,7 +173,8 @@ impl WorkTable {
     }
 
     /// Begins or ends the list of changed rows. It begins with all rows that have work, and keeps those that were on
-    /// it, whose work may have ended.
+    /// it, whose work may have ended. The lag of a service learns of that end only from this list, and would go on
+    /// counting them as unsent.
     pub(super) fn list_changes(&mut self, is_wanted: bool) {
         let listed = self.take_changed();
         self.changed = is_wanted.then(|| self.ids().chain(listed).collect());

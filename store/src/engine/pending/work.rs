@@ -104,13 +104,16 @@ pub(super) struct Work {
     /// Since when it is in quarantine, and why.
     pub(super) quarantine: Option<(u64, Quarantined)>,
     /// Whether it is a new directory that was moved or made readable since it was first seen. It then waits for the
-    /// deletions below it, which are in `prerequisites`.
+    /// deletions below it, which are in `prerequisites`, so that no host shows the deleted files in the new place or to
+    /// more users. Even a new directory can have some: files of the log may have been moved into it.
     pub(super) is_exposed: bool,
     pub(super) prerequisites: Option<Box<Prerequisites>>,
     /// When the work began or last made progress, in milliseconds of this run.
     pub(super) since_ms: u64,
     /// Whether an offer has reached a majority since the last commit.
     had_majority: bool,
+    /// Commits in a row after which the same change had to be proposed again. With too many, the row rests and an alarm
+    /// is raised.
     pub(super) repeats: Repeats,
 }
 
@@ -128,7 +131,8 @@ pub(super) enum Group {
     Refused,
     Weighing,
     Held,
-    /// Blocked until an event arrives, so that time alone changes nothing.
+    /// Blocked until an event arrives, so that time alone changes nothing. These rows need no timer, so an idle engine
+    /// can sleep.
     Parked,
     /// Its deletion has passed the check or was approved.
     Cleared,
@@ -172,6 +176,7 @@ impl Work {
             (_, Some(until_ms), _) => Wait::Missing { until_ms },
             // A queued change cannot be proposed before a majority has its content.
             _ if is_on_its_way => Wait::Offered,
+            // This comes before a look, since the blocker says what the last draft lacked, also if that was the look.
             (Stage::Queued(turn), ..) => Wait::Queued(turn.blocker),
             (_, _, Some(look)) => Wait::Look { at_ms: look.at_ms },
             // A majority has the content, but the row is not in the outbox.

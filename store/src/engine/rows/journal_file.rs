@@ -10,10 +10,12 @@ use pickbox_types::name::Name;
 use pickbox_types::time::Time;
 use rustix::io::Errno;
 
-/// The longest journal that is read. A checkpoint comes long before a journal is so long.
+/// The longest journal that is read. This is only a defensive bound on memory: a checkpoint comes long before a journal
+/// is so long. Notes beyond it would be dropped without an error.
 const JOURNAL_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 
-/// The space that a writer keeps for further notes.
+/// The space that the writer of a service keeps for further notes, so that it can send its last changes from a full
+/// disk. Other nodes keep none.
 const RESERVE_BYTES: u64 = 8 << 20;
 
 /// The open journal.
@@ -72,7 +74,9 @@ impl JournalFile {
         Ok((Self { former_written, ..Self::create(state, number)? }, contents))
     }
 
-    /// When the last former journal was written, by the clock that stamps files.
+    /// When the last former journal was written, by the clock that stamps files. It stands for the end of the last run:
+    /// the first scan reads files again that changed around then, and after a power outage it helps to tell damage from
+    /// later edits.
     pub(in crate::engine) fn former_written(&self) -> Option<Time> {
         self.former_written
     }

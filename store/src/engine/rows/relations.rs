@@ -48,7 +48,8 @@ impl<'a> RowReader<'a> {
         Ok(self.tables()?.shared(id)?.and_then(|row| row.seen.as_ref().map(|seen| seen.stat)))
     }
 
-    /// The file of the log that a row stands for; `None` if the log does not have it.
+    /// The file that the base of a row names; `None` if it has no base, as for a new file. The log may have deleted
+    /// that file since.
     pub(in crate::engine) fn file_of(self, id: LocalId) -> Result<Option<FileId>, IndexError> {
         if id == LocalId::ROOT {
             return Ok(Some(FileId::ROOT));
@@ -93,6 +94,7 @@ impl<'a> RowReader<'a> {
         row: &Placed,
         record: &Record,
     ) -> Result<bool, IndexError> {
+        // The test of the place only saves the work below: `reconcile` compares it too.
         let Some(actual) =
             self.actual(row)?.known().filter(|view| view.place == place_in_log(record))
         else {

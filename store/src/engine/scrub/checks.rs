@@ -14,7 +14,9 @@ use crate::locate::LocalFile;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
-    /// Sends the files whose pause is over to the worker. A row without a content is read anyway, so its doubt ends.
+    /// Sends the files whose pause is over to the worker. The pause keeps a file that is opened all the time from being
+    /// read each time. A doubt ends if its row is gone, has no content and is read anyway, or is in quarantine, where
+    /// the sweep looks for edits.
     pub(super) fn check_doubts(&mut self) -> Result<(), Fatal> {
         for id in self.scrubs.doubts.take_due(self.clock.now_ms) {
             if !self.check_file(id)? {
@@ -26,6 +28,8 @@ impl Engine {
 
     /// Makes pending work of the files that may have a write which their times do not show, so that a flush waits for it.
     pub(in crate::engine) fn read_doubts_below(&mut self, below: &RelPath) -> Result<(), Fatal> {
+        // The other doubts are only about further hard links, with no sign of a writer. A flush does not wait for
+        // those.
         for id in self.scrubs.doubts.of_writers().collect::<Vec<_>>() {
             if !self.path_of_row(id)?.is_some_and(|path| path.is_within(below)) {
                 continue;
@@ -37,6 +41,7 @@ impl Engine {
             }
             if let Some(row) = self.row(id)?.filter(|row| row.content().is_some()) {
                 self.scrubs.doubts.remove(id);
+                // This has the file read although its size and times are unchanged. Other bytes in it are then an edit.
                 self.read_racy(id, row)?;
             }
         }
@@ -58,7 +63,9 @@ impl Engine {
     }
 
     /// Prepares a stop. Doubts are not stored, so the rows of all files that may have been written forget their
-    /// contents, and the next run reads them. The files that are known to be rotten are stored.
+    /// contents, and the next run reads them. The files that are known to be rotten are stored. A kill skips this. A
+    /// start reads only the files that changed shortly before it, so a hidden write to any other counts as rot, which
+    /// is a documented limit.
     pub(in crate::engine) fn save_doubts(&mut self) -> Result<(), Fatal> {
         let suspects = &self.scrubs.suspects;
         // These may be rotten, but a write cannot be excluded, for example one through another hard link.
@@ -74,6 +81,8 @@ impl Engine {
         for id in std::mem::take(&mut self.scrubs.doubts).into_rows().chain(linked).chain(open) {
             self.forget_content(id)?;
         }
+        // These files were last changed by a rename, a link or a `chmod`. Without the note, the next run would read
+        // them again as recently changed, and send any rot in them as an edit.
         self.save_explained()?;
         self.save_rotten()
     }

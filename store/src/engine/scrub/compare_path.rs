@@ -46,7 +46,8 @@ impl Engine {
         let Some((directory, name)) = path.split() else { return Ok(Compared::Equal) };
         match self.disk.folder.dir(&directory) {
             Ok(dir) => self.compare_entry(&dir, &name),
-            // The directory was open a moment ago, so it has probably been moved or removed.
+            // The directory was open a moment ago, so it has probably been moved or removed. The path is not taken for
+            // equal, and a lasting error shows when the next `fsck` lists that directory.
             Err(_) => Ok(Compared::Changing),
         }
     }
@@ -124,7 +125,8 @@ impl Engine {
         seen: Option<&Seen>,
         record: &Record,
     ) -> Result<(Vec<Difference>, Hashing), AttributesUnknown> {
-        // If the file is as its row has it, the worker has just checked the row's hash against the bytes.
+        // If the file is as its row has it, the worker has just checked the row's hash against the bytes: `fsck` begins
+        // with a scrub of all files.
         let verified =
             seen.filter(|seen| seen.stat.same_to_ctime(&stat)).and_then(|seen| seen.body.clone());
         let (body, bytes) = match (stat.kind, verified, &record.body) {
@@ -139,6 +141,8 @@ impl Engine {
                 (Body::File { size: stat.size, content: *content }, Hashing::NotHashed)
             }
             (_, None, _) => {
+                // There are no bytes if the file is over the limit. It has just grown then, or the log has another kind
+                // here, so it differs whatever the hash is.
                 let data = dir.read_small(name, INLINE_BYTES_MAX)?.1.unwrap_or_default();
                 (Body::File { size: stat.size, content: ContentId::of(&data) }, Hashing::Known)
             }

@@ -59,8 +59,9 @@ fn kind_name(body: &Body) -> &'static str {
     }
 }
 
-/// All differences between an entry of the disk (`body`, `disk`) and its record (`agreed`, `log`). Both are in the
-/// terms of the log. If the kinds differ, nothing else is worth comparing.
+/// All differences between an entry of the disk (`body`, `disk`) and its record (`agreed`, `log`). The caller has
+/// evened out what is not compared: times of directories, modes of symlinks, and owners where they are not replicated.
+/// If the kinds differ, nothing else is worth comparing.
 pub(super) fn differences(
     body: &Body,
     disk: &Attributes,

@@ -23,8 +23,9 @@ impl Engine {
     /// leaves the folder: the rename changes its ctime.
     pub(in crate::engine) fn was_written(&self, id: LocalId, row: &Placed, dir: &Dir) -> Written {
         let Some(seen @ Seen { stat, .. }) = &row.seen else { return Written::Maybe };
-        // A write in the same tick of the clock as the last one keeps the times, unless they differ from each other. If
-        // they are old, its event would have come by now.
+        // A write in the same tick of the clock as the last change can leave the times as they are. It sets
+        // modification and change time alike, so it shows if the two differ now (`shows_writes`). If they are old, its
+        // event would have come by now.
         let would_show = shows_writes(stat) || is_long_unchanged(&self.disk.folder, stat);
         // Only small files are read when they leave. Before the first scan has ended, and in a file that changed just
         // before the last stop (*racy*), there may be a write that had no event.
@@ -44,8 +45,8 @@ impl Engine {
     pub(in crate::engine) fn keep_rotten(&mut self, name: &Name, seen: &Seen) -> bool {
         let Some(Body::File { content, .. }) = seen.body else { return false };
         let staging = &self.disk.staging;
-        // A program that still has it open may write to it, so it has to wait in quarantine.
-        // So does a file for which the lease cannot tell.
+        // A program that still has it open may write to it, so it has to wait in quarantine. That includes one that
+        // writes through a mapping, which moves no time. So does a file for which the lease cannot tell.
         let closed = staging.open_read(name).ok().filter(|file| file.lease() == Lease::Idle);
         let (stat, bytes) =
             match closed.map(|file| staging.read_small_from(name, &file, INLINE_BYTES_MAX)) {
@@ -63,6 +64,8 @@ impl Engine {
             return false;
         }
         log::error!("event=rotten_old_version expected={content} found={found}");
+        // The bytes are kept in case they were an edit after all. Under the expected hash, they would be a corrupt
+        // object.
         self.keep_in_history(name, found)
     }
 }

@@ -53,6 +53,8 @@ impl Doubts {
             let due_ms = now_ms + pause_ms;
             // Further signs do not put the reading off, or a file that is opened all the time would never be read.
             let due_ms = self.rows.get(&id).map_or(due_ms, |doubt| doubt.due_ms.min(due_ms));
+            // `Writer` outranks `OtherNames`. With it, other bytes are an edit. With only further hard links, they can
+            // still be rot, if all names turn out to be watched.
             let risk = self.risk(id).map_or(risk, |known| known.max(risk));
             self.rows.insert(id, Doubt { risk, due_ms, pause_ms, is_asked: false });
             self.due_ms = Some(self.due_ms.map_or(due_ms, |other| other.min(due_ms)));
@@ -63,7 +65,8 @@ impl Doubts {
         self.rows.get(&id).map(|doubt| doubt.risk)
     }
 
-    /// The files that a writer has had open.
+    /// The files that a writer has had open. A flush reads these at once. It does not wait for files that merely have
+    /// further hard links.
     pub(super) fn of_writers(&self) -> impl Iterator<Item = LocalId> {
         self.rows.iter().filter(|(_, doubt)| doubt.risk == WriteRisk::Writer).map(|(id, _)| *id)
     }
@@ -73,7 +76,8 @@ impl Doubts {
     }
 
     /// The worker found the expected bytes. That ends the doubt only if it was asked after the last sign of a writer;
-    /// an earlier reading says nothing about that writer.
+    /// an earlier reading says nothing about that writer. Answers have no number, though: one to an earlier request
+    /// counts too if it comes after the next request.
     pub(super) fn confirmed(&mut self, id: LocalId) {
         if self.rows.get(&id).is_some_and(|doubt| doubt.is_asked) {
             self.remove(id);

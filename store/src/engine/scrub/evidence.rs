@@ -22,7 +22,8 @@ pub(in crate::engine) enum WriteRisk {
 pub(in crate::engine) fn excludes_writes(hint: Hint) -> bool {
     // `HOT`: it is still open for writing. `Hint::has` asks for any of the given hints.
     let written = Hint::WROTE.with(Hint::HOT);
-    // Events may be lost, or a listing found the name instead of an event.
+    // Events may be lost, or a listing found the name instead of an event: that of a new directory, which had no watch
+    // yet (`FRESH`), or a scan.
     let unwatched = Hint::INCOMPLETE.with(Hint::FRESH).with(Hint::SCANNED);
     // A rename without its other half (`PAIRED`) comes from where no write is watched.
     let comes_from_outside = hint.has(Hint::MOVED_HERE) && !hint.has(Hint::PAIRED);
@@ -33,6 +34,7 @@ pub(in crate::engine) fn excludes_writes(hint: Hint) -> bool {
 pub(in crate::engine) fn is_explained(before: &Stat, now: &Stat, hint: Hint) -> bool {
     // A name that is gone may have been used for a write.
     let keeps_names = now.nlink >= before.nlink;
+    // A rename, a new hard link of this inode (`CREATED`), or a call like `chmod`.
     let has_event = hint.has(Hint::PAIRED.with(Hint::CREATED).with(Hint::ATTRIBUTES));
     // A further link moves the change time too, without an event for this name.
     let explains_ctime = has_event || now.nlink > before.nlink || now.ctime == before.ctime;
@@ -43,7 +45,8 @@ pub(in crate::engine) fn is_explained(before: &Stat, now: &Stat, hint: Hint) -> 
         && explains_ctime
 }
 
-/// The risk that is left if [`is_explained`] holds.
+/// The risk that is left if [`is_explained`] holds. The row keeps its content, so that rot is not sent. But with a risk
+/// the file is read too, and other bytes are an edit unless all its names are watched.
 pub(in crate::engine) fn remaining_risk(
     before: &Stat,
     now: &Stat,
@@ -54,8 +57,9 @@ pub(in crate::engine) fn remaining_risk(
     (now.nlink > 1 && !is_first_link).then_some(WriteRisk::OtherNames)
 }
 
-/// Whether a later write would change the times of a file even within the same tick of the clock (trap T18). A write
-/// sets both times to the same value.
+/// Whether a later write would change the times of a file even within the same tick of the clock (T18 in
+/// docs/internals/traps.md). A write sets both times to the same value. If this is false, callers trust the times only
+/// once they are old.
 pub(in crate::engine) fn shows_writes(stat: &Stat) -> bool {
     stat.mtime != stat.ctime
 }

@@ -218,6 +218,7 @@ impl Engine {
                 check.phase = CheckPhase::Repairing { until_ms: self.clock.now_ms + REPAIR_MS };
                 check.due_ms = 0;
             }
+            // This is a second answer to a question that was repeated.
             CheckPhase::Walking | CheckPhase::Repairing { .. } => {}
         }
         self.scrubs.folder_check = Some(check);
@@ -226,7 +227,7 @@ impl Engine {
 
     /// Whether a path may differ for a reason that needs no repair: it belongs to a service with unsent changes, a
     /// program has it open for writing, or it was changed through another hard link. The daemon finds all of these by
-    /// itself later.
+    /// itself later: by the next cut, at the close, or because the watcher polls files with several names.
     fn may_change_silently(&self, path: &RelPath, mismatch: &Mismatch, flushed: &Flushed) -> bool {
         if self.cuts.may_find_changes(path) {
             return true;
@@ -243,8 +244,10 @@ impl Engine {
             let file = self.disk.folder.dir(&directory).and_then(|dir| dir.open_read(&name));
             match file.map(|file| file.writers().unwrap_or(Lease::Unknown)) {
                 Ok(Lease::Busy) => true,
-                // The watcher lists only some of the open files. If its list is cut short, this may be one of the rest.
+                // The kernel does not tell, as for another user's file, so the watcher's list of open files decides. If
+                // that list is cut short, this may be one of the rest.
                 Ok(Lease::Unknown) => flushed.open_count > flushed.open.len(),
+                // A file that cannot be opened shows no sign of a writer. Excusing it would hide it from the report.
                 Ok(Lease::Idle) | Err(_) => false,
             }
         };
@@ -266,7 +269,7 @@ impl Engine {
         if mismatch.stat.is_some_and(|stat| stat.kind == Kind::Directory)
             && mismatch.record.is_none()
         {
-            // The walk does not enter a directory that the log lacks, so its entries are unknown too.
+            // `FolderWalk` gives no names from a directory that the log lacks, so only the watcher finds its entries.
             self.ask_watch(WatchRequest::Rescan(path.clone()));
         }
         if let Some((id, _)) = mismatch.row {
@@ -289,8 +292,9 @@ impl Engine {
             }
             let mut differences = before.differences;
             if differences.is_empty() {
-                // It was only a large file with other times, which has been hashed by now. If its bytes were others,
-                // the log has taken them as an edit. Otherwise there is nothing to report.
+                // It was only a large file whose change time differed from its row's. It is reported only if the log
+                // has other bytes for it by now. An edit that is still being read or sent at `until_ms` is not
+                // reported.
                 let agreed = before.record.map_or(Ok(None), |(id, record)| {
                     self.index.record(id).map(|now| now.filter(|now| now.body != record.body))
                 })?;

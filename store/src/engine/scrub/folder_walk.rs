@@ -1,5 +1,6 @@
-//! Lists the paths that `fsck` compares: all that the disk has, and all that only the log has. Each directory is listed
-//! from the disk first, and then from the log. The walk goes in small steps, so that edits do not wait for it.
+//! Lists the paths that `fsck` compares: all that the disk or the log has in the directories that both have. Each
+//! directory is listed from the disk first, and then from the log. The walk goes in small steps, so that edits do not
+//! wait for it.
 
 use pickbox_fs::{Dir, Folder, FolderError, Listing};
 use pickbox_types::name::{Name, RelPath};
@@ -30,7 +31,8 @@ enum WalkSource {
 pub(super) enum FolderStep<'a> {
     /// Names to compare in a directory; there may be none.
     Names(&'a Dir, Vec<Name>),
-    /// A directory could not be listed.
+    /// A directory could not be listed. The log's entries of it are not compared either; the caller reports the
+    /// directory, or counts it as skipped.
     Failed(FolderError),
     Done,
 }
@@ -69,7 +71,7 @@ impl FolderWalk {
                     match (names.collect::<Result<Vec<_>, _>>(), index.resolve(dir.path())?) {
                         (Err(error), _) => return Ok(FolderStep::Failed(error)),
                         // The log does not have the directory, or has moved or deleted it since. Its entries have
-                        // nothing to be compared with.
+                        // nothing to be compared with. The directory itself is compared as an entry of its parent.
                         (Ok(_), None) => continue,
                         // A full page: the listing may have more.
                         (Ok(names), _) if names.len() == PAGE_NAMES => {

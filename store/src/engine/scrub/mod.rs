@@ -61,7 +61,8 @@ pub(super) struct Scrubs {
     /// Until then a rotten file that has to wait is not reported: its change may just be on its way into the log.
     patient_until_ms: u64,
     /// Large contents that were taken unread to another name, with the row of that name. The deletion of the old name
-    /// waits for that row: if the file is rotten, the other nodes have the only sound copies.
+    /// waits for that row: if the file is rotten, the other nodes have the only sound copies. The deletion would move
+    /// those into their histories, which may have no room for them.
     new_names: BTreeMap<ContentId, LocalId>,
     known: KnownRot,
     suspects: RotSuspects,

@@ -30,7 +30,8 @@ impl Engine {
             // The file is damaged or cannot be read. Without a time, all objects are read.
             _ => Some(Time::default()),
         };
-        // An unfinished check is of an earlier outage, so it covers the present one too.
+        // The worker reads all objects from a while before `noticed` up to now. So the time of an unfinished check,
+        // which is earlier, covers the present outage too.
         let Some(noticed) = unfinished.or(self.lifecycle.outage.as_ref().map(|outage| outage.time))
         else {
             return;
@@ -44,7 +45,8 @@ impl Engine {
 
     /// The worker has read those objects. If the note cannot be removed, the next run only reads them again.
     pub(in crate::engine) fn versions_checked_after_outage(&self) {
-        // A damaged version that a sound one has replaced meanwhile was not read, and waits to be deleted.
+        // If the same content came into the history again before the check, it took the place of the damaged object.
+        // That one was not read, and lies in `former/` until a trim deletes it. This only frees its space sooner.
         self.disk.history.request_trim();
         let _ = self.disk.state.dir().map(|dir| dir.unlink(&Name::made(UNCHECKED_FILE.to_owned())));
     }
@@ -69,6 +71,8 @@ impl Engine {
         if let Some(Body::File { size, .. }) = rows.first().map(|row| &row.body) {
             return Ok(Some(*size));
         }
+        // No listed version names it, but it is there and unreadable, and a snapshot may need it. If it was removed,
+        // `object_was_corrupt` has had the contents of snapshots checked, which fetches it.
         let object = self.disk.history.open_object(content);
         Ok(object.and_then(|file| file.stat().ok()).map(|stat| stat.size))
     }
@@ -90,12 +94,14 @@ impl Engine {
         if self.size_of_version(content)?.is_none() {
             return Ok(());
         }
-        // An object that is still there was unreadable. A corrupt one was removed when it was found.
+        // An object that is still there was unreadable. A corrupt one was removed and logged when it was found, and is
+        // not listed again here.
         if self.disk.history.has(content) {
             self.scrubs.repaired.add(format!(
                 "the old version {content} could not be read and has been replaced with an intact copy"
             ));
         }
+        // The copy takes the place of any object with this hash.
         self.retire_staged(content, self.me);
         Ok(())
     }
@@ -112,6 +118,7 @@ impl Engine {
         if why == FetchFailure::NobodyReachable {
             self.fetch_version_later(content, size);
         }
+        // As in `repair_version`, only an unreadable object is listed. A corrupt one was logged when it was removed.
         if self.disk.history.has(content) {
             self.scrubs.problems.add(format!(
                 "the old version {content} cannot be read, and no intact copy could be fetched: \

@@ -73,10 +73,12 @@ impl Engine {
         report.repaired.merge(self.scrubs.repaired.clone());
         report.problems.merge(self.scrubs.problems.clone());
         let failed = self.beyond_repair().map(|sentence| report.problems.add(sentence)).count();
-        // Both parts skip a file that is changing, so the sum would count it twice.
+        // The worker's reading and the comparison of the folder both skip a file that is changing, so the sum would
+        // count it twice.
         report.skipped = report.skipped.max(self.scrubs.skipped);
         let Scrubs { rotten, suspects, versions, folder_check, .. } = &self.scrubs;
-        // Any other rotten file, suspect or damaged old version is still being decided or repaired.
+        // `failed` counts only rotten files, each at most once. So the numbers are equal when all of those are given up
+        // for now, and no suspect or damaged old version is left to decide or to fetch.
         report.done &=
             failed == rotten.len() + suspects.len() + versions.len() && folder_check.is_none();
         Some(report)
@@ -125,7 +127,8 @@ impl Engine {
         }
         for name in names_in(&self.disk.quarantine)? {
             // An *unclaimed* file is known, and gets its row when it can be examined. Write-ahead logs of replaced
-            // databases, and the markers that send events to the watcher, never have rows.
+            // databases, and markers, never have rows. A write to a marker shows the watcher, among its events, the
+            // moment at which a database was copied.
             if self.row_at(LocalId::QUARANTINE, &name)?.is_none()
                 && !self.inbound.unclaimed.contains(&name)
                 && parse_kept_wal(&name).is_none()

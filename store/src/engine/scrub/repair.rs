@@ -70,9 +70,13 @@ impl Engine {
         found: ContentId,
     ) -> Result<(), Fatal> {
         let Some(file) = self.local_file(id, row)? else { return Ok(()) };
+        // The reading for which a doubt had asked has shown rot and no write, so the doubt ends. A doubt about a writer
+        // would keep the file from being repaired (`row_at_rest`).
         self.scrubs.doubts.confirmed(id);
         self.scrubs.patient_until_ms = self.clock.now_ms + PATIENCE_MS;
         let LocalFile { path, content, stat, .. } = &file;
+        // `known` goes by inode and outlives the repair. So the rot is not taken for an edit under another hard link,
+        // or when the replaced file is read.
         if self.scrubs.known.insert(stat, found, *content) {
             let found =
                 if found == UNREADABLE { "unreadable".to_owned() } else { found.to_string() };
@@ -99,6 +103,7 @@ impl Engine {
     /// The worker found the bytes that a row names. If the file counted as rotten, the error of the disk has passed.
     pub(in crate::engine) fn found_sound(&mut self, id: LocalId) -> Result<(), Fatal> {
         self.scrubs.doubts.confirmed(id);
+        // A suspect had unexpected bytes at one reading, and awaits its verdict.
         self.scrubs.suspects.remove(id);
         let Some((file, _)) = self.scrubs.rotten.remove(&id) else { return Ok(()) };
         self.scrubs.known.remove(&file.stat);
@@ -113,8 +118,9 @@ impl Engine {
         let waiting: Vec<_> = waiting.map(|(id, rotten)| (*id, rotten.clone())).collect();
         for (id, (file, found)) in waiting {
             let Some(mut row) = self.row_at_rest(&file)? else {
-                // It cannot be replaced now, and `retry_repairs` comes back to it. But if a change of it waits for
-                // sound bytes, that can go on.
+                // It cannot be replaced now, and `retry_repairs` comes back to it. But a change that has to send its
+                // content, such as a rename over another file, may have been put aside for lack of sound bytes. That
+                // can go on now.
                 self.resume_change(id)?;
                 continue;
             };
@@ -142,13 +148,14 @@ impl Engine {
     }
 
     /// Whether a row is that of a rotten file which only waits to be exchanged. [`Self::repair_with`] gives such a row
-    /// the rotten hash, both as what was seen and as its base.
+    /// the rotten hash as what was seen, and `place_anew` copies that into its base.
     pub(super) fn is_being_replaced(&self, row: &Placed) -> bool {
         let (Some(found), Some(seen), Some(base)) = (row.content(), &row.seen, &row.base) else {
             return false;
         };
         // With another base, the row has only just read the rotten bytes, and they still have to be hidden. Without the
-        // second test, every unchanged file would count as rotten.
+        // second test, every unchanged file would count as rotten. `UNREADABLE` is the hash of no real bytes, so it
+        // proves a repair even if `known` has dropped the inode.
         seen.body.as_ref() == Some(&base.view.body)
             && (found == UNREADABLE || self.scrubs.known.sound_content(&seen.stat, found).is_some())
     }
@@ -252,7 +259,8 @@ impl Engine {
         if !self.has_scanned() || !self.is_settled(file.row) {
             return Ok(None);
         }
-        // A program or a service may have written to it without changing its times.
+        // A program or a service may have written to it without changing its times. Further hard links alone
+        // (`OtherNames`) do not count: the verdict has weighed those already.
         if self.scrubs.doubts.risk(file.row) == Some(WriteRisk::Writer)
             || self.cuts.doubt_about(file.stat.ino).is_some()
         {

@@ -31,11 +31,13 @@ impl Engine {
         if self.scrubs.suspects.get(id).is_some_and(|suspect| suspect.expected == content) {
             return Ok(Some(Blocker::Corrupt));
         }
-        // An earlier call has offered or read the sound bytes already.
+        // An earlier call has offered or read the sound bytes already. An offer of the file's own bytes is dropped as
+        // soon as their hash shows rot, so it never leads to a proposal.
         let has_copy = self.pending.is_offered(id) || self.outbound.data.get(id, content).is_some();
         if !self.scrubs.is_rotten(id, content) || has_copy || self.take_sound_copy(id, row)? {
             return Ok(None);
         }
+        // The empty list names no node that is known to have it. When the copy comes, `repair_with` resumes the change.
         self.fetch_from(content, seen.stat.size, Vec::new());
         if self.contents.transfers.has_failed(content) {
             // No node has sent a copy, and that may take for ever. So the change is put aside, and no flush waits for
@@ -75,8 +77,8 @@ impl Engine {
             self.scrubs.new_names.remove(&content);
             return Ok(None);
         }
-        // An offer has holders once a majority has the content. Without an offer, the file has yet to be read, judged
-        // or repaired.
+        // An offer has holders once a majority has the content. Without an offer, the file has yet to be read, or is
+        // suspected or known to be rotten (`distrusts`).
         let is_on_its_way = match self.pending.offer(id) {
             Some(offer) => offer.holders.is_none(),
             None => self.pending.awaits_look(id) || self.scrubs.distrusts(id),
@@ -128,6 +130,7 @@ impl Engine {
         let Ok((_, Some(data))) = self.disk.staging.read_small(&name, INLINE_BYTES_MAX) else {
             return Ok(false);
         };
+        // The bytes are stored under their true hash, so a damaged copy is never sent as the row's content.
         self.outbound.data.insert(id, ContentId::of(&data), data);
         Ok(true)
     }

@@ -23,7 +23,8 @@ pub(super) struct RotSuspect {
     pub(super) found: ContentId,
     /// Why the file may have been written although its times do not show it.
     pub(super) risk: Option<WriteRisk>,
-    /// The answers of the watcher after which the file had changed again.
+    /// The answers of the watcher after which the file had changed again. After a few of them (`ROUNDS_MAX` in
+    /// `verdict`), the file is taken to be in use, and its bytes count as an edit.
     pub(super) rounds: u32,
 }
 
@@ -44,6 +45,7 @@ impl RotSuspects {
         if let Some((known, _)) = self.rows.get_mut(&id)
             && (known.expected, known.found) == (suspect.expected, suspect.found)
         {
+            // A risk speaks for an edit. If a later reading dropped it, that edit could be undone as rot.
             known.risk = known.risk.max(suspect.risk);
             return;
         }

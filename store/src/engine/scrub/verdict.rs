@@ -101,6 +101,8 @@ impl Engine {
             None if self.scrubs.doubts.risk(file.row).is_some() => {
                 return self.take_as_edit(file.row);
             }
+            // The file is ignored, in quarantine, racy, was never read, or has a content that the log lacks (`NotRot`).
+            // Nothing is done on this finding: it is left to the scan, the sweep or the proposal that reads it next.
             None => return Ok(()),
         };
         self.scrubs.problems.add(format!("{}: {finding}", file.path));
@@ -116,7 +118,7 @@ impl Engine {
         hint: Hint,
     ) -> Result<bool, Fatal> {
         let (Some(_), Some(seen)) = (row.content(), &row.seen) else { return Ok(false) };
-        // An event shows a write, or the file is still open for writing.
+        // An event shows a write, or the file is still open for writing (`HOT`). `has` asks for either.
         if hint.has(Hint::WROTE.with(Hint::HOT)) {
             return Ok(false);
         }
@@ -143,13 +145,14 @@ impl Engine {
         if content == found || !seen.stat.same_content_hint(stat) {
             return Ok(false);
         }
-        // A write in the same tick as the last one keeps the times, and its event may still be on its way.
-        // That is excluded if the two times differ (`shows_writes`), since a write makes them equal, or if they are
-        // old.
+        // A write in the same tick as the last one keeps the times, and its event may still be on its way. That is
+        // excluded if modification and change time differ (`shows_writes`), since a write makes them equal, or if they
+        // are old. A newer change time in `stat` decides nothing here, since the verdict waits for its event.
         if !shows_writes(&seen.stat) && !is_long_unchanged(&self.disk.folder, &seen.stat) {
             return Ok(false);
         }
         // The row of a database in use has the content of a consistent copy, which the file itself need not equal.
+        // `has` covers those that are tracked, and `needs_database_copy` one that is in use and not tracked yet.
         if self.databases.has(id) || self.needs_database_copy(row) {
             return Ok(false);
         }
@@ -173,6 +176,8 @@ impl Engine {
                 None
             }
             (None, Some(_)) => self.hash_small(row),
+            // The file was read already, or there is no risk. Without one, no write can hide, and rot is left to
+            // scrubs.
             _ => found,
         };
         match found.filter(|found| *found != content) {
@@ -202,7 +207,8 @@ impl Engine {
         risk: Option<WriteRisk>,
     ) -> Result<bool, Fatal> {
         let (Some(expected), Some(seen)) = (row.content(), &row.seen) else { return Ok(false) };
-        // Its rot is confirmed, and its repair is under way.
+        // Its rot is confirmed, and its repair is under way. A write that comes now is not lost: the file is looked at
+        // when it has been exchanged, like any replaced file.
         if self.is_being_replaced(row) {
             return Ok(true);
         }
@@ -270,7 +276,8 @@ impl Engine {
     /// Takes the watcher's answer to a question about the suspects.
     pub(in crate::engine) fn suspects_flushed(&mut self, number: u64) -> Result<(), Fatal> {
         if !self.has_scanned() || !self.lifecycle.suspects.is_empty() {
-            // The start may still find an edit, or the damage of a power outage. The question is repeated.
+            // The start may still find an edit, or the damage of a power outage (`lifecycle.suspects` are the files
+            // that it may have damaged, not those of this module). The question is repeated.
             return Ok(());
         }
         for (id, suspect) in self.scrubs.suspects.answered(number) {
@@ -303,12 +310,14 @@ impl Engine {
         };
         let file = self.dir(row.parent).and_then(|dir| dir.open_read(&row.name)).ok();
         let Some((now, file)) = file.and_then(|file| Some((file.stat().ok()?, file))) else {
-            // It may have been renamed or deleted, and that event is still to come.
+            // It may have been renamed or deleted, and that event is still to come. Any other error ends here too. If
+            // it lasts for all rounds, the file is read anew as an edit.
             return Ok(RotVerdict::Later);
         };
         let risk = suspect.risk.max(self.scrubs.doubts.risk(id));
         // A writer was seen, has it open now, or is a service that had it open. A writer with a mapping changes no time
-        // until its pages are written back.
+        // until its pages are written back. Where the lease cannot tell, only events and times decide. The repair keeps
+        // the former bytes in the history.
         if risk == Some(WriteRisk::Writer)
             || file.lease() == Lease::Busy
             || self.cuts.doubt_about(now.ino).is_some()

@@ -50,7 +50,8 @@ impl Engine {
         }
         let occupant = self.row_at(parent, name)?;
         // Services: the former file at this name was deleted, but a copy of a database that is on its way still needs
-        // that version. The row has to keep it, so the new file is left for a later look.
+        // that version. The row has to keep it, so the new file is left for a later look. `review_needed_files` asks
+        // for that when the row need not wait any more.
         if occupant.as_ref().is_some_and(|(id, _)| self.defers_successor(*id, found.stat.kind)) {
             return Ok(());
         }
@@ -76,8 +77,9 @@ impl Engine {
                 return self.look_is_discarded(occupant.as_ref(), &found.stat, hint);
             };
             if read.is_denied && found.stat.kind == Kind::Directory {
-                // No real change time is zero, so every later look reads the attributes again, also after a restart.
-                // For a file, `closed_to_this_daemon` does that.
+                // The daemon may not read its user attributes, so the former ones are assumed. It is taken in all the
+                // same, or its new mode would not be sent. No real change time is zero, so every later look reads the
+                // attributes again, also after a restart. An unreadable file gets that time in `closed_to_this_daemon`.
                 found.stat.ctime = Time::default();
             }
             found.attached = Some(read.attached);
@@ -140,7 +142,8 @@ impl Engine {
         // A rename changes the ctime, so only the watcher's events can tell that the file was not written too. If they
         // did, the file has a body by now. Otherwise it keeps its former hash for the moment, and is checked below.
         let is_in_doubt = mover.is_some() && found.body.is_none();
-        // The mass-deletion check holds deletions only if nothing takes the place of the files.
+        // The mass-deletion check holds deletions only if nothing takes the place of the files. This notes just the
+        // time, and makes it look at its holds again. The check itself finds out where the files are.
         self.note_arrival();
         // A directory was renamed if a row had its inode. One from outside the folder has no row, so only the event
         // `MOVED_HERE` tells it from one that `mkdir` made.
@@ -148,7 +151,8 @@ impl Engine {
             found.stat.kind == Kind::Directory && (mover.is_some() || hint.has(Hint::MOVED_HERE));
         self.took_name(parent, name, occupant, mover, found, hint)?;
         if is_moved_directory {
-            // A directory that is renamed into the place of another gets copies of that one's ignored files.
+            // A directory that is renamed into the place of another gets copies of that one's ignored files. Otherwise
+            // a release that is swapped in would lack this host's settings, such as `.env`.
             self.note_moved_here(parent, name)?;
         }
         // The modification times of directories are replicated, and a user has just changed this one.
@@ -174,10 +178,10 @@ impl Engine {
             (None, Some((id, row))) => self.moved(id, row, parent, name, found),
             // A directory is involved, so the occupant does not stand for the new entry: the old directory may be found
             // elsewhere with all its contents, and the new one may bring its own. If the occupant is not found, that is
-            // settled when the new entry is proposed. The exception is an occupant that is known to be deleted and is
-            // followed by a new inode: there is nothing to wait for, and the next case reuses its row. A mover never
-            // gives up its row here: its rename would be lost, and a directory's contents would be sent again as new
-            // files.
+            // settled when the new entry is proposed. The exception is an occupant that is known to be deleted (its row
+            // has no file, or the name went without a rename within the folder) and is followed by a new inode: there
+            // is nothing to wait for, and the next case reuses its row. A mover never gives up its row here: its rename
+            // would be lost, and a directory's contents would be sent again as new files.
             (Some((other, there)), mover)
                 if (found.stat.kind == Kind::Directory || was_directory(&there))
                     && (mover.is_some() || !was_deleted(&there, hint)) =>
@@ -195,6 +199,9 @@ impl Engine {
                     let from_row_base = from_row.base.clone();
                     let known = from_row.seen.clone().filter(|seen| found.is_only_renamed(seen));
                     let body = found.body.clone().or(known.and_then(|seen| seen.body));
+                    // If the log has the mover's file (a base) or is about to, its row is *missing* for a short time,
+                    // and then counts as deleted: in an exchange of two names, it gets the other file. Any other row is
+                    // dropped.
                     self.left(from, from_row_base.as_ref())?;
                     return self.replaced(
                         id,
@@ -355,7 +362,8 @@ impl Engine {
             return Ok(if has_lost_it { Mover::Row(id, Box::new(row)) } else { Mover::Nobody });
         }
         if self.is_ignored_row(id, &row)? {
-            // A file that comes from an ignored path is new.
+            // A file that comes from an ignored path is new. Its row has missed all edits there. As a rename, it would
+            // also move the log's outdated version of the ignored file to a path where all hosts place it.
             return Ok(Mover::Nobody);
         }
         let still_there = match self.dir(row.parent).and_then(|dir| dir.look(&row.name).known()) {
@@ -367,14 +375,15 @@ impl Engine {
         };
         if still_there && (stat.kind == Kind::Directory || stat.nlink == 1) {
             // It has only one name. A second row for it would make its attributes and entries compete with their own.
-            // So unless the new name surely shows it too, it was renamed back after the look.
+            // So unless the new name surely shows it too, it was renamed back after the look. If both names do show it,
+            // it is treated like a hard link, since asking again could go on for ever.
             let here = self.look(parent, name);
             if !here.is_surely(|here| here.same_to_ctime(stat)) {
                 return Ok(Mover::MovedBack);
             }
         }
-        // Each hard link is replicated as a file of its own (trap T16). No event tells the first name of the second, so
-        // the watcher is asked to look there: it must learn that it has to check that name now and then.
+        // Each hard link is replicated as a file of its own. No event tells the first name of the second, so the
+        // watcher is asked to look there: it must learn that it has to check that name now and then.
         if still_there {
             self.ask_examine(row.parent, &row.name)?;
             return Ok(Mover::Nobody);

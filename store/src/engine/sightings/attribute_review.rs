@@ -13,7 +13,9 @@ const TICK_SECS: i64 = 2;
 /// Which attributes the current walk reads although the change time is known.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct AttributeReview {
-    /// Attributes with earlier change times were read after their tick. `None` if there are no rows from before.
+    /// Attributes with earlier change times were read after their tick. At a start, it is shortly before the former run
+    /// last wrote its rows. It is `None` if there was no such run: each file is new then, and has its attributes read
+    /// anyway.
     since: Option<Time>,
     /// When the current walk began.
     walk_began: Option<Time>,

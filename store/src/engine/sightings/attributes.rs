@@ -94,7 +94,9 @@ impl From<FolderError> for AttributesUnknown {
 /// Whether attributes that were read when a file had the metadata `now` also apply to the earlier state `examined`.
 ///
 /// An access list must not be combined with other bytes or another mode than its own: other hosts could open the file
-/// to users who never had access here. `is_known` says that the attributes are those that the file had before.
+/// to users who never had access here. `is_known` says that an earlier read of the file gave the same attributes, or
+/// that the row has them already. After an editor's save, that row is of the replaced inode. This proves nothing about
+/// the look, but the list is then the one that the name had anyway.
 fn applies_to(examined: &Stat, now: &Stat, read: &ReplicatedAttributes, is_known: bool) -> bool {
     // An access list shows in two ways: as the rights of the owning group, which the mode then lacks (`group`), and as
     // entries for other accounts.
@@ -124,6 +126,7 @@ impl Engine {
     ) -> Result<ReadAttributes, AttributesUnknown> {
         if stat.kind == Kind::Symlink {
             // The log keeps no attributes of symlinks. A service's writer still reports those that a move would drop.
+            // `is_searching` only saves opening the directory on other hosts.
             if self.service_attributes.is_searching()
                 && let Ok(dir) = self.dir(parent)
             {
@@ -166,7 +169,8 @@ impl Engine {
         // A file that was renamed brings its own past along: that of the name belongs to another file.
         let at_name = known.filter(|known| known.stat.same_inode(stat));
         // Finding that past costs a lookup, so it is done only if the result depends on it: for attributes that may not
-        // be read, and for access lists, whose entries are completed from the former ones.
+        // be read, and for access lists, whose entries are completed from the former ones. `kept.group` is set if the
+        // file has an access list, and `lists.default` is the list that a directory passes on.
         let needs_past =
             found.is_denied || found.kept.group.is_some() || found.lists.default.is_some();
         let renamed =
@@ -176,12 +180,17 @@ impl Engine {
             && let Some(own) = own
         {
             // Attributes that may not be read are not removed. Access lists need no permission, so they are read anew.
-            // Without the former ones, a denied read would delete the attributes on all other hosts.
+            // Without the former ones, a denied read would delete the attributes on all other hosts. A new inode has no
+            // former ones, and counts as having none until a read succeeds.
             found.kept.xattrs = own.xattrs.with_lists(&Lists::default()).0;
         }
         let known = own.or(known);
+        // This puts the lists into the form of the log, with names for the numbers of accounts.
         let found = self.with_lists(found);
         let unreplicated = found.unreplicated();
+        // If owners are not replicated, the file gets another group on the other hosts. Rights for a special group
+        // would go to that one, so they are cut to those of everybody. `dir` tells which group is the usual one, and
+        // `known` which rights the log has already.
         let group = self.group_rights(dir, stat, known, found.kept.group);
         let attached = ReplicatedAttributes { group, ..found.kept };
         let is_known = self.sightings.early_reads.confirm(stat, &attached)
@@ -296,6 +305,8 @@ impl Engine {
         name: &Name,
         errno: Errno,
     ) -> Result<(), Fatal> {
+        // In quarantine there is no path to report or to ask for. A failed read is also noted as a pending lookup,
+        // which is asked for again when the directory returns.
         let Some(path) = self.path_of_row(parent)?.map(|path| path.join(name)) else {
             return Ok(());
         };

@@ -89,8 +89,9 @@ impl Engine {
         if mode != closed.stat.mode {
             return Ok(None);
         }
-        // The row keeps the former mode as the wanted one. If this process ends before the directory is closed again,
-        // the open mode is not taken for an edit.
+        // `placed_with` notes the former mode in `unsupported`, which has the attributes that the row stands for
+        // although the disk shows others. If this process ends before the directory is closed again, the open mode is
+        // not taken for an edit.
         stat.mode = open;
         row.seen =
             Some(closed.clone().with_stat(stat).placed_with(&closed.attributes(), &closed.xattrs));
@@ -110,12 +111,14 @@ impl Engine {
     fn close_directory(&mut self, id: LocalId, closed: &Seen) -> Result<(), Fatal> {
         let (Some(mut row), Ok(dir)) = (self.row(id)?, self.dir(id)) else { return Ok(()) };
         let Some(seen) = row.seen.take() else { return Ok(()) };
-        // The placing has given this very directory a new mode from the log. The former one would undo that.
+        // The placing has set a new mode from the log on this very directory, so it is not open any more. The former
+        // one would undo that.
         if seen.attributes().mode != closed.attributes().mode {
             return Ok(());
         }
         match dir.set_own_mode(closed.stat.mode) {
             Ok(stat) => {
+                // The note of the open mode has to go, or a user's later `chmod` to that mode would not be sent.
                 row.seen =
                     Some(Seen { unsupported: closed.unsupported.clone(), ..seen.with_stat(stat) });
                 self.set_row(id, Some(&row))
@@ -143,8 +146,8 @@ impl Engine {
         // Another size shows that it lacks the log's content, even though it cannot be read.
         let is_closed = now.is_surely(|now| now.mode & OWNER_READS == 0 && now.size == size);
         if self.lifecycle.suspects.contains(&base.id) && !is_closed {
-            // A power outage may have damaged it, so it is not in place until a read succeeds. If its own mode forbids
-            // that, none ever will, and its size has to do.
+            // A power outage may have damaged it, so it is queued as not placed, and no `wait` succeeds until a read
+            // does. If its own mode forbids that, none ever will, and its size has to do.
             self.inbound.unplaced.insert(base.id);
             return Ok(());
         }
@@ -154,7 +157,8 @@ impl Engine {
             return Ok(());
         }
         // Only permissions count as changed. The change time of zero makes the next successful look read the file. Size
-        // and modification time stay those of the base, or a time would be sent for bytes that nobody has read.
+        // and modification time stay those of the base, or a time would be sent for bytes that nobody has read. So an
+        // edit that the file may hold is not sent until it can be read again.
         let mtime = base.view.attributes.mtime;
         let ctime = Time::default();
         let stat = Stat { size, mtime, ctime, ..now };
@@ -189,7 +193,7 @@ impl Engine {
         let Ok(dir) = self.dir(id) else { return };
         match dir.set_own_mode(joined) {
             Ok(stat) => *seen = seen.clone().with_stat(stat),
-            // It belongs to another user.
+            // It belongs to another user. The merge goes on, and the directory keeps its wider mode.
             Err(error) => log::warn!("event=mode_not_set error=\"{error}\""),
         }
     }

@@ -27,7 +27,8 @@ impl Engine {
         if here == Some(ino) || at_path == Some(LocalId::ROOT) {
             return Ok((path, at_path));
         }
-        // The directory is known under another path. A file that has reused its inode number does not count.
+        // The directory is known under another path. A file that has reused its inode number does not count. Nor does a
+        // directory in quarantine, which has no path. It is listed again when it returns.
         let known = self.tables()?.of_inode(ino)?;
         if let Some(id) = known
             && self.directory_at(known)? == Some(ino)
@@ -37,7 +38,8 @@ impl Engine {
         }
         // The watcher saw an unknown directory where the rows have another one: a new directory has taken the name, and
         // is not reported yet. What it lacks must not count as deleted from the former one, which is elsewhere. Without
-        // an inode number, the path is all there is to go by.
+        // an inode number, the path is all there is to go by. A row that is a file or has vanished (`here` is `None`)
+        // has no entries to lose, and the callers test it themselves.
         let is_new = here.is_some() && ino != UNKNOWN;
         Ok((path, if is_new { None } else { at_path }))
     }

@@ -18,8 +18,10 @@
 //! | ignored    | replicated      | moved to its path in the log                                      |
 //! | replicated | ignored         | moved to that path if it is free here, otherwise put into history |
 //!
-//! A file that a user moves to an ignored path is deleted in the log; one that leaves an ignored path is new to it.
-//! Applying entries does not depend on any of this.
+//! The last two lines are for renames by the log: the file here is still at the place of its base. It cannot stay at a
+//! replicated path that the log has vacated, or it would be sent again as a new file. If the file has left the place of
+//! its base, a user has moved it. After a move to an ignored path it is deleted in the log; one that leaves an ignored
+//! path is new to it. Applying entries does not depend on any of this.
 //!
 //! Rules that were edited here are not in force before the log has them. Until then, files that they would ignore are
 //! not proposed, so that rules and files that are copied together do not race each other.
@@ -114,7 +116,8 @@ pub(in crate::engine) struct IgnoreRules {
     /// The ignore files of the log, by identity. The oldest come first, and are the ones in force if there are too
     /// many.
     files: BTreeMap<FileId, RuleFile>,
-    /// Their contents that have a row of their own in the index.
+    /// Their contents that have a row of their own in the index, because the row with all rules is full. That one is
+    /// written whole at each change, so it has to stay small.
     text_rows: BTreeSet<ContentId>,
     /// Their directories and all directories above. When one of these moves, the rules apply to other paths.
     dirs: BTreeSet<FileId>,
@@ -146,7 +149,9 @@ pub(in crate::engine) struct IgnoreRules {
     gaps: Gaps,
     /// A loss of the pins, until the folder has been searched for the files that may have had one.
     loss: Option<PinLoss>,
-    /// Directories whose outdated ignore files could not be read. Nothing below them is sent meanwhile.
+    /// Directories with an ignore file from before a rejoin or a power outage that could not be read. The log's version
+    /// replaces it, so the files that only its lines cover need pins. Until it is read, any file below may be such a
+    /// secret, and nothing there is sent.
     unread: BTreeSet<LocalId>,
     /// Ignore files that were deleted here and that the log still has, by their rows.
     deleted: BTreeSet<LocalId>,
@@ -156,7 +161,8 @@ pub(in crate::engine) struct IgnoreRules {
     last_versions: LastVersions,
     /// What became of the ignored entries of replaced directories.
     trails: Trails,
-    /// New directories that came to their places by a rename.
+    /// New directories that came to their places by a rename. That marks a deployment, so only they get copies of the
+    /// ignored files of the directory that they replace.
     arrivals: Arrivals,
     /// When the pins are checked next.
     check_ms: Option<u64>,
@@ -174,9 +180,11 @@ struct FormerRules {
 /// What a change of the rules can do to the files below a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RuleChange {
-    /// More files are ignored.
+    /// Lines were only appended, and none with `!`. Pending work for the newly ignored files ends, and no walk is
+    /// needed.
     Adds,
-    /// Some files may not be ignored any more.
+    /// Any other change, so some files may not be ignored any more. Besides what `Adds` does, everything below is
+    /// compared and walked.
     TakesBack,
     /// The directory has another path: files below may be ignored now, or not any more.
     Moves,
@@ -191,7 +199,9 @@ impl RuleChange {
 impl IgnoreRules {
     /// Whether no ignore file, pin or unfinished search can ignore a path, so that callers can skip all checks. The
     /// built-in rule for work files applies all the same. Pins and searches count by themselves, because they outlast
-    /// the deletion of the last ignore file: skipping the checks then would send the files that it ignored.
+    /// the deletion of the last ignore file: skipping the checks then would send the files that it ignored. A `loss`
+    /// has such a search among the `gaps`. `edited` and `unread` ignore nothing: they delay proposals through
+    /// `rules_to_come`, which does not ask here. `departures` only serve to make pins.
     pub(in crate::engine) fn is_empty(&self) -> bool {
         self.files.is_empty() && !self.pins.has_names() && self.gaps.is_empty()
     }

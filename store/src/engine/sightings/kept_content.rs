@@ -102,8 +102,8 @@ impl Engine {
             other_stat.same_to_ctime(now) && other_content == content
         });
         // Besides an event at this name, three things let a file with the same size and modification time keep its
-        // content: another name vouches for it, it has only lost names that were watched, or it is known to be damaged
-        // and a read would fail anyway.
+        // content: another name vouches for it, it has only lost names that were watched, or it is known to be damaged.
+        // A read of that would fail, and the repair needs the sound hash.
         let is_known = before.same_content_hint(now)
             && (is_known_by_other_name
                 || self.sightings.renamed_away.explains_lost_names(&before, now)
@@ -117,7 +117,9 @@ impl Engine {
         Ok(is_kept.then_some(KeptContent { content, risk, found: None }))
     }
 
-    /// The content of a file that has only got a new name, as by `cp -al`. That raises no event at its old one.
+    /// The content of a file that has only got a new name, as by `cp -al`. That raises no event at its old one. No risk
+    /// is noted, and the first scan uses this too, or each such backup would have all files read again. The price is
+    /// that a write through the new link which restores the time is taken for rot.
     fn content_of_newly_linked(
         &mut self,
         now: &Stat,
@@ -149,7 +151,8 @@ impl Engine {
         {
             return Ok(None);
         }
-        // The link explains the new change time, however late that is.
+        // The row is about to get the new change time, which is late enough to make the file racy. It would then be
+        // read after all, and rot would become an edit. The link explains that time, so it is marked like a read file.
         self.lifecycle.racy.was_read(*id);
         Ok(Some(content))
     }
@@ -184,9 +187,9 @@ impl Engine {
             return Ok(None);
         }
         // A second write within one tick of the clock leaves the times as they are, and its event may still come. The
-        // first scan needs no such caution: it reads those files again anyway. Nor is it needed if the two times differ
-        // (`shows_writes`), since a write would have made them equal, or if they are so old that any event would have
-        // come (`is_long_unchanged`).
+        // first scan needs no such caution: it reads those files again anyway. Nor is it needed if modification time
+        // and change time differ (`shows_writes`), since any further write would set both to one value and so show, or
+        // if they are so old that any event would have come (`is_long_unchanged`).
         if self.has_scanned() && !shows_writes(now) && !is_long_unchanged(&self.disk.folder, now) {
             return Ok(None);
         }
@@ -270,9 +273,10 @@ impl Engine {
         // that name waits until a majority holds the content for the new one.
         self.note_new_name(id, &row);
         // A large file is normally offered to the other nodes when it is read. This new link is not read, so it is
-        // offered here, and later changes do not overtake it.
-        // A small file travels inside its proposal. A row that is not queued is not to be sent now, one that is on
-        // offer needs no second offer, and nothing is offered while a halt stops proposals.
+        // offered here, and later changes do not overtake it. A row with a base was usually just renamed, and the other
+        // nodes have its bytes. If not, it is offered when its proposal is drafted. A small file travels inside its
+        // proposal. A row that is not queued is not to be sent now, one that is on offer needs no second offer, and
+        // nothing is offered while a halt stops proposals.
         if row.base.is_none()
             && stat.size > INLINE_BYTES_MAX
             && self.pending.is_queued(id)
@@ -341,7 +345,8 @@ impl Engine {
         let is_as_known = known.is_some_and(|(known, _)| known.same_to_ctime(&stat))
             && !hint.has(Hint::WROTE.with(Hint::HOT));
         // It may hold an edit, which a repair from another host would overwrite. So it must be unchanged and without
-        // the event of a writer, or have only a change that lets it keep its hash.
+        // the event of a writer, or have only a change that lets it keep its hash. A remaining `WriteRisk` is not asked
+        // for: it only calls for a read, and these bytes cannot be read.
         if !is_as_known && self.content_to_keep(&stat, occupant.as_ref(), hint)?.is_none() {
             return Ok(false);
         }

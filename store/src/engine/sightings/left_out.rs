@@ -167,7 +167,8 @@ impl AllLeftOut {
     }
 
     /// Keeps the paths for which `keeps` holds. It is also told whether a path is known to be a directory. An ignore
-    /// rule such as `build/` needs that, and only a failed listing proves it.
+    /// rule such as `build/` needs that, and only `Unlisted` proves it. `Mounted` also comes from a failed look, and a
+    /// file can be a mount point too.
     pub(in crate::engine) fn retain(&mut self, keeps: impl Fn(&RelPath, bool) -> bool) {
         self.paths.retain(|path, why| keeps(path, matches!(why, LeftOut::Unlisted(_))));
     }
@@ -190,14 +191,16 @@ impl AllLeftOut {
         moved
     }
 
-    /// The names in a directory at or below which something is left out.
+    /// The names in a directory at or below which something is left out. A listing is compared with them, to end the
+    /// reports of those that are gone. They may have no row by which that would be noticed.
     pub(in crate::engine) fn names_in(&self, directory: &RelPath) -> BTreeSet<Name> {
         let below = self.paths.range(directory..).map(|(path, _)| path);
         let depth = directory.names().count();
         paths_below(below, directory).iter().filter_map(|path| path.names().nth(depth)).collect()
     }
 
-    /// Whether a path is left out, or something below it.
+    /// Whether a path is left out, or something below it. It saves callers a look at the disk if there is no report to
+    /// end.
     pub(in crate::engine) fn is_at_or_below(&self, path: &RelPath) -> bool {
         let from = self.paths.range(path..).map(|(path, _)| path);
         // Paths are sorted by their bytes, so `a.txt` lies between `a` and `a/b`. The prefix only bounds the search.

@@ -25,11 +25,13 @@ impl Engine {
         if parent != LocalId::QUARANTINE && !is_cut {
             self.sightings.lookups.insert(parent, name, self.clock.now_ms);
         }
-        // One walk of the folder answers them all, and bounds the memory.
+        // One walk of the folder answers them all, and bounds the memory. A flush waits for that walk as for a look
+        // (`ask_watch`).
         if self.sightings.lookups.clear_if_too_many() {
             self.ask_watch(WatchRequest::Rescan(RelPath::root()));
             return Ok(());
         }
+        // Below a directory in quarantine there is no path yet. `ask_again` sends the request when that returns.
         if let Some(path) = path {
             self.ask_watch(WatchRequest::Examine(path));
         }
@@ -84,8 +86,8 @@ impl Engine {
         {
             return Ok(());
         }
-        // All are asked for again, not only those below the directory. Names in a directory that has no row any more
-        // are dropped; the top of the folder needs no row.
+        // All are asked for again, without finding out which lie below the directory: a needless look does no harm.
+        // Names in a directory that has no row any more are dropped; the top of the folder needs no row.
         for (parent, name) in std::mem::take(&mut self.sightings.lookups).into_names() {
             if self.row(parent)?.is_some() || parent == LocalId::ROOT {
                 self.ask_examine(parent, &name)?;

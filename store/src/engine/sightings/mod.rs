@@ -66,18 +66,23 @@ pub(super) struct Sightings {
     /// Directories that a walk has missed, and may still find under another name. They count as deleted only when it
     /// ends.
     missed_by_walk: BTreeSet<(LocalId, Name)>,
-    /// The directory that was last asked for because an entry's look did not find it, and when. The answer ends that.
+    /// The directory that was last asked for because an entry's look did not find it, and when. Without it, each entry
+    /// would ask for the same directory again. The answer clears it.
     missed_directory: Option<(RelPath, u64)>,
     /// The walk that makes up for lost events.
     pub(super) after_loss: owed_walk::Walk,
-    /// Directories that stand for another directory of the log than before. Their contents are compared before anything
-    /// is proposed.
+    /// Directories whose rows have got another base, as when a directory that was made here is merged with one of the
+    /// log. In the log, a file's place is a name in a directory, so their entries have moved although no event says so.
+    /// They are compared before anything is proposed, or those moves would never be sent.
     pub(super) renamed: BTreeSet<LocalId>,
 
-    /// The large file that is being taken in right now, with the hint of the look. It is set only if the watcher found
-    /// the file ready to be read: no program writes to it, or one has done so for too long to wait for.
+    /// The large file that is being taken in right now, with the *hint* of the look: the events because of which the
+    /// watcher looked. It is set only if the watcher found the file ready to be read: no program writes to it, or one
+    /// has done so for too long to wait for. Only then may `settle` have it read at once. Otherwise it asks for a look
+    /// first, so that no half-written file is sent.
     unwritten: Option<(Stat, Hint)>,
-    /// Attributes that were read too late for one look, and that the next may confirm.
+    /// Attributes of files that had changed again when they were read, so that the look was dropped. That read precedes
+    /// the next look. If the read after that look is equal, they held at it too.
     early_reads: attributes::EarlyReads,
     /// Which attributes the current walk reads although the change time is known.
     pub(super) review: attribute_review::AttributeReview,

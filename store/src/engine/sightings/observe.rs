@@ -32,13 +32,16 @@ impl Engine {
         if place != observation::Place::Folder {
             return self.observe_quarantine(&name);
         }
-        // If this directory was asked for, here is the answer, and it may be asked for again.
+        // A directory that looks at its entries have missed is asked for only once. If it is this one, here is the
+        // answer, and it may be asked for again.
         self.sightings.missed_directory.take_if(|(asked, _)| *asked == path);
         let (directory, known) = self.resolve_renamed_directory(directory, dir_ino)?;
         let path = directory.join(&name);
         if self.is_to_be_ignored(&path, &seen)? {
             // A rule such as `*-wal` must not hide the commits of a database that is replicated.
             self.saw_ignored_side_file(known, &name, hint)?;
+            // The entry gets no row. But it may have replaced a replicated file, or have been the last ignored file
+            // that kept a deleted directory on this disk.
             return self.saw_ignored(&path);
         }
         let is_retry = self.sightings.left_out.waits_for_attributes(&path);
@@ -56,12 +59,14 @@ impl Engine {
         self.sightings.open_for_writing.remove(&path);
         // If this is git's index, it is read: it tells a checkout from a mass deletion.
         self.saw_index(&path);
-        // A look that missed the directory says nothing about the name, so a request for that name stays pending.
+        // A look that missed the directory says nothing about the name, so the engine's request for a look at that name
+        // (`lookups`) stays pending.
         if seen != observation::Seen::ParentGone
             && let Some(known) = known
         {
             self.sightings.lookups.remove(known, &name);
-            // In a service's directory, a file that reuses a deleted one's name is a new file, and no overwrite.
+            // In a service's directory, a file that reuses a deleted one's name is a new file, and no overwrite. The
+            // service's database may refer to either, and must not reach other hosts without the one that it means.
             self.note_deletion(known, &name, hint)?;
         }
         // SQLite's journals and write-ahead logs get no rows: they count as part of their database. One that has gone
@@ -91,6 +96,7 @@ impl Engine {
         // A small database that is in use is treated as a large file, because the bytes that the watcher read may be
         // torn.
         let found = match self.saw_database(parent, name, seen, hint)? {
+            // This cannot occur: `observe` has dealt with both.
             observation::Seen::Gone | observation::Seen::ParentGone => return Ok(()),
             // The look is older than the loss of its directory. No later report would remove the path. These two kinds
             // would put it on a list for `status`, without a check of the disk. A directory is lost if its row has no
@@ -120,7 +126,8 @@ impl Engine {
                 if !self.sightings.left_out.waits_for_list(&path) {
                     self.sightings.left_out.insert(path, LeftOut::of(errno));
                 }
-                // If a `chmod` made it unreadable, that mode is still replicated.
+                // If a `chmod` made it unreadable, that mode is still replicated. For any other error the mode is the
+                // same, and the row is taken to have its base's content until a read succeeds.
                 return self.closed_to_this_daemon(parent, name);
             }
             observation::Seen::Directory(stat) => {
@@ -196,7 +203,8 @@ impl Engine {
                 |entry: &ListedEntry| entry.name == *name && entry.kind == Some(Kind::Special);
             match self.entries_of(parent) {
                 Found::Present(all) if all.iter().any(is_it) => {
-                    // A replaced directory may turn up under another name, and must be listed again then.
+                    // A replaced directory may turn up under another name, and its entries have lost their rows by
+                    // then. `give_up` notes its inode, so that it is listed again.
                     self.give_up(id)?;
                     self.vanished(id)?;
                 }
@@ -217,6 +225,7 @@ impl Engine {
         seen: &observation::Seen,
         hint: Hint,
     ) -> Result<(), Fatal> {
+        // Without a row for the directory there is no row to delete, and only the report in `status` has to end.
         let (Some(parent), Some((directory, name))) = (parent, path.split()) else {
             self.sightings.left_out.remove(path);
             return Ok(());
@@ -229,7 +238,7 @@ impl Engine {
             // A single deletion may be the first half of `rm current; ln -s NEW current`. The name must not be missing
             // on the other hosts in between. `LONE` says that no other deletion came shortly before it.
             // `awaits_successor` picks the files whose successor may be slow to arrive, such as symlinks and large
-            // files, and deletes them only after a short wait.
+            // files, and deletes them only after a short wait. The three notes below are not made for those.
             if hint.has(Hint::LONE) && self.awaits_successor(parent, &name)? {
                 return Ok(());
             }
@@ -270,7 +279,8 @@ impl Engine {
                 if let Some(id) = self.resolve_local(&at)?
                     && self.is_no_directory(id)?
                 {
-                    // It has lost its name to a file, and is somewhere beside it.
+                    // The rows have a file at this name, so they are outdated. The directory above is walked, which
+                    // also finds where that file or the former directory has gone, if it was renamed there.
                     at = parent;
                 }
                 break;
@@ -314,7 +324,8 @@ impl Engine {
 
     /// Whether a walk can pass over a file: it is as its row says, and no work is pending for the row. Equal times are
     /// not enough for a file that changed just before the last stop (`racy`) or since the last walk began (`review`): a
-    /// second change within one tick of the clock would not show.
+    /// second change within one tick of the clock would not show, and its event may be among the lost ones that the
+    /// walk makes up for. `racy` is about the bytes, and `review` about the attributes.
     fn stands_as_agreed(&self, id: LocalId, seen: &Seen, stat: &Stat) -> bool {
         // A row without a body has yet to be read, which only a look brings about. `is_settled` is also false while
         // files await their judgement after a power outage.

@@ -33,8 +33,10 @@ impl ObservedEntry {
         Self::new(stat, body, None)
     }
 
-    /// Whether it differs from what was seen before only by what a rename changes. The change time is not compared,
-    /// because a rename sets it. So a write that restored the modification time is not ruled out.
+    /// Whether it seems to have the content that was seen before at another name, so that it keeps that hash without a
+    /// read. Mode and owner say nothing about the content, and are taken from the new look. The change time is not
+    /// compared, because a rename sets it. So a write that restored the modification time is not ruled out, and
+    /// `inode_arrived` has the file checked afterwards.
     pub(super) fn is_only_renamed(&self, before: &Seen) -> bool {
         let old = &before.stat;
         let new = &self.stat;
@@ -47,9 +49,12 @@ pub(super) fn was_directory(row: &Placed) -> bool {
     row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Directory)
 }
 
-/// Whether the file that had a name was deleted, and not only renamed. A renamed one may still be found elsewhere.
+/// Whether the file that had a name was deleted, and not only renamed. A renamed one may still be found elsewhere. So
+/// the row of a renamed directory has to wait with its contents, while that of a deleted one can be reused for the next
+/// entry at the name.
 pub(super) fn was_deleted(row: &Placed, hint: Hint) -> bool {
-    // The name disappeared (`WENT`), and not by a rename within the folder (`PAIRED`).
+    // The name disappeared (`WENT`), and not by a rename within the folder (`PAIRED`). A rename whose other half was
+    // not seen counts as a deletion too. If that directory turns up, it is listed anew.
     let has_left_folder = hint.has(Hint::WENT) && !hint.has(Hint::PAIRED);
     // A row without `seen` is known to have lost its file before this look.
     row.seen.is_none() || has_left_folder

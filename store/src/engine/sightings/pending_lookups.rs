@@ -63,7 +63,8 @@ impl PendingLookups {
             return false;
         }
         if self.0.len() >= LOOKUPS_MAX {
-            // Requests that were never answered must not keep the list full for ever.
+            // Requests that were never answered must not keep the list full for ever. No walk is needed here: this
+            // withdraws nothing from the watcher, and a file that still waits for a name asks again.
             self.0.retain(|_, asked_ms| is_fresh(*asked_ms));
         }
         self.0.len() < LOOKUPS_MAX

@@ -48,6 +48,7 @@ impl RenamedAway {
     /// Whether a file has lost names between two looks, and all of them were deleted in the folder. A name outside the
     /// folder may have been used for a write that raised no event.
     pub(super) fn explains_lost_names(&self, before: &Stat, now: &Stat) -> bool {
+        // A count from a former inode with this number is gone by now: the look that gave `before` has called `remove`.
         let lost = self.lost_names.get(&now.ino).copied().unwrap_or_default();
         (1..=lost).contains(&before.nlink.saturating_sub(now.nlink))
     }

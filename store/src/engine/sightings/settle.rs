@@ -31,6 +31,7 @@ impl Engine {
 
     /// Compares a row without regard to its place in the outbox.
     fn settle_anew(&mut self, id: LocalId) -> Result<(), Fatal> {
+        // This ends the row's wait for a look, and any refusal or wait for the operator: the file may have changed.
         self.pending.compare(id);
         // Its base is about to change. It is compared again when the outcome of the proposal is known.
         if self.pending.is_in_flight(id) {
@@ -45,7 +46,8 @@ impl Engine {
         let sighted = self.sighted(&row);
         self.follow_snapshot(id, &mut row, sighted)?;
         // A replaced version in quarantine is not proposed from there. The sweep puts it into the history, or brings it
-        // back if it was edited. That needs the names of its accounts.
+        // back if it was edited. It compares the owner too, so it waits until the name service has named the file's
+        // accounts.
         if row.is_displaced() {
             self.pending.unqueue(id);
             self.pending.quarantine(id);
@@ -59,6 +61,8 @@ impl Engine {
         if self.awaits_scan(id, &row)? {
             return Ok(());
         }
+        // If the outage has left a former state of the log at this name, that becomes the base. Otherwise the old state
+        // would be sent as an edit, and replace the newer one on all hosts.
         self.match_after_outage(id, &mut row)?;
         // An ignored row is not compared. Nor is one whose owner the name service has not named yet: the log needs
         // names.
@@ -89,6 +93,7 @@ impl Engine {
         // A part that changed alike here and in the log, such as the mode, goes into the base now. Otherwise it would
         // count as a local edit, and undo a later change of the log. While the log is replayed, equality is chance.
         // Only with these two decisions can some parts be equal while others differ; `Adopt` takes all of them anyway.
+        // The decision stays valid, since it is about the parts that differ.
         if matches!(decision, Decision::Propose(_) | Decision::Place(_))
             && self.is_live()
             && let (Some(agreed), Some(base), Some(actual)) = (&agreed, &mut row.base, &actual)
@@ -131,7 +136,8 @@ impl Engine {
         self.hide_known_rot(id, row)?;
         // The daemon died between writing a version into a database and writing the row.
         self.adopt_written_version(id, row)?;
-        // The file builds on a version that this node has sent itself, and that the row does not know.
+        // The file builds on a version that this node has sent itself, but a power outage has cost the row that base.
+        // The edit would be a conflict with its own predecessor.
         self.adopt_own_write(id, row)
     }
 
@@ -145,7 +151,7 @@ impl Engine {
         };
         let Some(base) = known else { return Ok(()) };
         if base.view.body == Body::Directory {
-            // It takes the modification time of the log's directory.
+            // It gets the modification time of the log's directory, or the hosts would show different times.
             self.directory_joined(id);
         }
         row.base = Some(base);
@@ -178,16 +184,18 @@ impl Engine {
                 if let Some(file) = self.suspect(&row)? {
                     return self.recover(id, row, file);
                 }
-                // A deletion passes the mass-deletion check first. A new file is withheld if an ignore file above it
-                // cannot be decoded, since that may be meant to keep it secret.
+                // A deletion passes the mass-deletion check first. A row that may be half of a rename still has its
+                // `seen`, and does not get here. A new file is withheld if an ignore file above it cannot be decoded,
+                // since that may be meant to keep it secret.
                 if *decision == Decision::Delete {
                     self.vanished_for_good(id, &row)?;
                 } else if !self.withholds_new(id, &row)? {
                     self.is_to_be_proposed(id, row)?;
                 }
             }
-            // The log has deleted a directory that a power outage may have changed. Another directory may take it over,
-            // and must not get its old attributes as an edit.
+            // The log has deleted a directory that a power outage may have changed. If the log has a new directory at
+            // that name, placing reuses this one, and a difference from its base would be sent as an edit of the new
+            // one. That is right for a user's `chmod`, but not for what the outage has left.
             Decision::Remove
                 if self.is_suspect_directory(&row)
                     && let Some(file) = self.file_of(id)? =>
@@ -217,8 +225,9 @@ impl Engine {
     /// Queues a row to be proposed.
     fn is_to_be_proposed(&mut self, id: LocalId, row: Placed) -> Result<(), Fatal> {
         self.pending.queue(id);
-        // These notes keep changes in order. Each service has a queue of its own; under `order=strict`, deletions wait
-        // for earlier edits; and a symlink waits for the files that it leads to.
+        // These notes keep changes in order. Each service has a queue of its own, its *zone*; under `order=strict`,
+        // deletions wait for earlier edits; and a symlink waits for the files that it leads to. A link counts as
+        // waiting from the start, so that the deletion of its former target cannot overtake it.
         self.note_zone(id)?;
         self.note_strict_edit(id)?;
         if row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Symlink) {
@@ -283,7 +292,8 @@ impl Engine {
         }
         if is_database || seen.stat.size > INLINE_BYTES_MAX {
             if is_ignore_file(&row.name) {
-                // Rules must be inside a log entry to be in force where the entry is applied.
+                // Rules must be inside a log entry to be in force where the entry is applied. A file that is read as a
+                // database does not travel there either, so it gets the same report.
                 return self.leave_out(id, LeftOut::LongRules);
             }
             if !is_database && self.needs_only_hash(id, row)? {
@@ -296,10 +306,11 @@ impl Engine {
             {
                 return Ok(());
             }
-            // This host has joined with files, and nothing may be sent until it is known what the operator wants done
-            // with them.
+            // This host has joined with files, and nothing may be sent, not even a later edit, until it is known what
+            // the operator wants done with them.
             if self.awaits_adoption_decision() {
-                // Its offer could not be proposed, and would keep a slot that the reading of an existing file needs.
+                // Its offer could not be proposed, and would take one of the content worker's few slots, which the
+                // reading of the existing files needs.
                 let at_ms = self.clock.now_ms + LOOK_MS;
                 self.pending.await_look(id, Look::until(at_ms));
                 return Ok(());
@@ -330,9 +341,10 @@ impl Engine {
         if self.may_be_known(id, row)? {
             return Ok(true);
         }
-        // In a directory of another writer, a change is taken back once its program has closed the file. It is never
-        // sent, so the hash is all that is needed. Without `is_closed`, the hash could lead to taking the file from a
-        // program that still writes to it.
+        // In a directory whose rule `writer` names another host (a *fence*), a change is taken back once its program
+        // has closed the file. It never reaches the log, so the hash is all that is needed. Without `is_closed`, the
+        // hash could lead to taking the file from a program that still writes to it. An open file is handled like any
+        // other large one meanwhile.
         Ok(is_closed && self.fence_around(row)?.is_some())
     }
 }

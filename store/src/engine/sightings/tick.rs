@@ -15,6 +15,8 @@ impl Engine {
 
     /// When the next [`Self::sightings_tick`] is due, in milliseconds of this run.
     pub(in crate::engine) fn sightings_deadline(&self) -> Option<u64> {
+        // `retry_looks` needs no timer here: a row that awaits a look keeps the regular tick running
+        // (`Pending::waits_for_time`).
         let timers = [self.sightings.left_out.retry_ms(), self.sightings.ignoring.check_ms()];
         // Rules that are being fetched, or that the watcher was too busy to take, have no timer of their own, and are
         // tried at each regular tick. That tick serves the two timers too. Without it, the engine may sleep until one

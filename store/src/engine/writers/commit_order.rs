@@ -1,5 +1,5 @@
-//! Keeps the SQLite databases of a directory in step with the files beside them, so that no entry of the log has a row
-//! without its file.
+//! Keeps the SQLite databases of a directory in step with the files beside them, so that no entry of the log has a
+//! database that refers to a missing file. "A row for a file" means such an SQL row; any other row is the engine's.
 //!
 //! A program writes a file and then its row, or deletes a row and then its file. So a version of a database waits for the
 //! files that were closed before it was copied, and a deletion waits for a version of each changed database that was
@@ -101,9 +101,11 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let Some(directory) = self.own_directory(id)? else { return Ok(false) };
         let Some(row) = self.row(id)? else { return Ok(false) };
+        // This is true only for a successor in a service that can afford to wait. Any other goes like an ordinary file.
         let is_successor = self.goes_with_databases(id)?;
         if is_successor {
-            // The database and its other files must not wait for it.
+            // This takes it off the list of large files that later changes wait for, although it is not sent. It waits
+            // for the database, so the database and its other files must not wait for it.
             self.order.content_is_sent(id);
         }
         let order = &self.writers.order;
@@ -173,9 +175,10 @@ impl Engine {
             .filter(|round| round.kind == Awaited::Files)
             .and_then(|round| round.unsent.as_ref());
         for &file in files.into_iter().flatten() {
-            // It has to be ready to go (`is_queued`) and not blocked for an unknown time (a flush would wait for it),
-            // or it would hold the database up. One that the database cannot name must stay: it would replace a file
-            // that this version still names. Files that are no such successors go by themselves.
+            // It has to be ready to go (`is_queued`) and not be blocked for an unknown time, or it would hold the
+            // database up. `FlushRule::Waits` excludes that: a flush does not wait for open, held or refused files. One
+            // that the database cannot name must stay: it would replace a file that this version still names. Files
+            // that are no such successors go by themselves.
             if self.pending.is_queued(file)
                 && self.flush_rule(file) == FlushRule::Waits
                 && self.may_name(id, file)
@@ -213,7 +216,8 @@ impl Engine {
     /// Whether a row has a change on this disk that a round of this kind waits for.
     fn is_unsent(&self, id: LocalId, kind: Awaited) -> Result<bool, Fatal> {
         if self.seen_stat(id)?.is_none() {
-            // Its file is gone, so there is nothing to send but a deletion, which may itself wait for a database.
+            // Its file is gone, so there is nothing to send but a deletion, which may itself wait for a database. If a
+            // copy needs that file, `may_name_lost_file` keeps the copy from being sent.
             return Ok(false);
         }
         Ok(match kind {
@@ -221,7 +225,7 @@ impl Engine {
                 // A file that not even a flush waits for, such as an open one, may never be complete.
                 self.flush_rule(id) == FlushRule::Waits
                     // Nor may one that keeps changing, such as a log; only those have a `due_ms`. Waiting for either
-                    // could keep the database unsent for ever.
+                    // could keep the database unsent for ever. So the order is not promised for such files.
                     && self.contents.changing.due_ms(id).is_none()
                     // These two may wait for a database themselves, which would be a cycle: another database that waits
                     // for files, and a directory whose change needs deletions first.
@@ -236,7 +240,8 @@ impl Engine {
         })
     }
 
-    /// Whether a copy of a database is made, and is on its way to the log.
+    /// Whether a row has a copy (a *snapshot*) that the log lacks: one on offer to the other nodes, or one whose offer
+    /// has ended.
     fn has_copy(&self, id: LocalId) -> bool {
         self.contents.snapshots.is_on_offer(id) || self.contents.snapshots.has_ended(id)
     }
@@ -312,7 +317,8 @@ impl Engine {
         let satisfied: Vec<_> = rounds.filter(|round| self.is_read_after(id, *round)).collect();
         let order = &mut self.writers.order;
         order.waiting.remove(&id);
-        // If the log got the file before a successor, a copy still needs the successor.
+        // This is false if the log got the former file, which a successor has replaced since. A copy still needs the
+        // successor then.
         if self.writers.reused.landed(id) {
             self.writers.needed.landed(id);
         }

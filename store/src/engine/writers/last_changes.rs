@@ -49,7 +49,8 @@ impl Engine {
                 Some(Attempt::Asked(answer)) => match answer.try_recv() {
                     Err(TryRecvError::Empty) => Attempt::Asked(answer),
                     // Only a successful flush shows that the log has everything. After any other answer, the report
-                    // would let a standby take over without the last changes.
+                    // would let a standby take over without the last changes. A flush that leaves out open, held or
+                    // unreadable files answers `Partial`.
                     Ok(Answer::Flushed(_)) => {
                         let action = ServiceAction::Report(token, TurnReport::Sent);
                         let change = ServiceChange { directory, action };
@@ -72,8 +73,9 @@ impl Engine {
     }
 
     /// Whether the last turn of a service is this node's, and still has changes to send or a lock to release. Such a
-    /// node must not pause when its disk is full, and works on a reserve instead. Otherwise a standby would take over
-    /// without the unsent changes, or only when the lock has expired.
+    /// node must not pause when its disk is full, and goes on in memory and in the space that its log and journal have
+    /// already. A running turn counts too. Otherwise a standby would take over without the unsent changes, or only when
+    /// the lock has expired.
     pub(in crate::engine) fn has_turn_to_finish(&self) -> bool {
         let records = self.index.services().all().iter();
         let own = records.filter(|record| self.writers.own.contains(&record.directory));
@@ -85,6 +87,7 @@ impl Engine {
     fn unsent_turns(&self) -> impl Iterator<Item = (Index, &RelPath)> {
         self.index.services().all().iter().filter_map(|record| {
             let turn = record.unsent()?;
+            // A turn ends at the latest with its lock, and a guard process kills the service before that expires.
             // Before its end, the service may still write, so the report would be false. Before the start has replayed
             // the log (`is_live`), the turn may be long past, and the disk is not compared with the log. And once
             // another host is the writer, this one's changes are set aside: a flush would then succeed without having

@@ -54,7 +54,8 @@ pub(super) struct Writers {
     /// The rows whose change the log has refused in this node's last entry. They are put back even if this node's own
     /// check finds no fence, or they would be proposed again and again.
     refused: BTreeMap<LocalId, Fence>,
-    /// The directories in which changes were set aside, until a flush has failed for that.
+    /// The directories in which changes were set aside, until a flush has failed for that. Otherwise the next flush
+    /// would find nothing pending, and claim that those changes were replicated.
     unreported: BTreeSet<RelPath>,
     /// The changed databases that are reported, and are kept once their programs have closed them.
     busy_databases: BTreeSet<LocalId>,
@@ -90,6 +91,8 @@ impl Writers {
 
     /// Notes that the file of a row was found at another name, so it was not deleted.
     pub(super) fn moved(&mut self, id: LocalId) {
+        // The row no longer counts as showing a deleted file. If it is a successor, it stays one, since the log still
+        // lacks it.
         self.reused.update(id);
         self.needed.stop_lingering(id);
     }
@@ -104,8 +107,12 @@ impl Engine {
     /// Forgets what was known of a row's file, because the row is about to show another one, or none. A copy of a
     /// database that needs the file is given up.
     pub(super) fn row_loses_file(&mut self, id: LocalId) -> Result<(), Fatal> {
+        // Its *round*, the set of changes that it waits for, was fixed before this change, and may lack some that have
+        // to go first.
         self.writers.order.leave_round(id);
         self.writers.reused.forget(id);
+        // A row *lingers* to send a deleted file that a copy needs. That is over, and the end of that time must not be
+        // taken for the deletion of the next file.
         self.writers.needed.stop_lingering(id);
         self.lose_needed(id)
     }
@@ -122,7 +129,8 @@ impl Engine {
         })
     }
 
-    /// The name by which rules and turns know this node.
+    /// The name by which rules and turns know this node: its name in the log's list of members, as on all other hosts.
+    /// The configured one counts only until the log lists this node.
     pub(super) fn writer_name(&self) -> &str {
         let mut members = self.index.members().members.iter();
         members.find(|member| member.id == self.me).map_or(&self.name, |member| &member.name)
@@ -132,6 +140,7 @@ impl Engine {
     pub(super) fn writers_changed(&mut self) -> Result<(), Fatal> {
         // First, because it records a lost service's directory before anything in it is put back.
         self.follow_lost_turns()?;
+        // Each service's changes get their own order, so that they do not wait behind the rest of the folder.
         self.follow_services();
         let rules = self.index.rules();
         let name = self.writer_name();
@@ -147,13 +156,17 @@ impl Engine {
             self.checkpoint_within(0);
         }
         self.follow_lags(&own);
+        // This searches the own services for attributes that a move would drop. It reads their list from `follow_lags`.
         self.follow_service_attributes();
+        // The cuts read this list to find this host's turns, so they are stepped afterwards.
         self.writers.own = own;
+        // The rest concerns only directories that have got or lost another writer.
         if fences == self.writers.fences {
             return self.step_cuts(CutEvent::ServicesChanged);
         }
         // Only a directory that still has another writer fails the next flush. A host sets its stale changes aside on
-        // purpose before it becomes the writer, and its flushes must not fail for that afterwards.
+        // purpose before it becomes the writer, and its flushes must not fail for that afterwards. `Reach::Entry` asks
+        // whether the path itself is behind a fence, and not whether one lies below it.
         self.writers.unreported.retain(|path| fences.crossed_at(path, Reach::Entry).is_some());
         self.writers.fences = fences;
         self.step_cuts(CutEvent::ServicesChanged)?;

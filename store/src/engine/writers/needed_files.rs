@@ -82,7 +82,8 @@ impl NeededFiles {
         self.by_database.get(&database).is_some_and(|needs| !needs.is_spoiled)
     }
 
-    /// Notes that the log has the change of a file or a database.
+    /// Notes that the log has the change of a file or a database. If a newer copy of that database has begun, it loses
+    /// its needs, so it is not sound and is made again.
     pub(super) fn landed(&mut self, id: LocalId) {
         self.by_database.remove(&id);
         self.by_database.values_mut().for_each(|needs| _ = needs.files.remove(&id));
@@ -107,7 +108,7 @@ impl NeededFiles {
 
 impl Engine {
     /// Finds out which files the copies need, when the watcher reports the moment of one. It counts for all copies in
-    /// its directory.
+    /// its directory. For the others that is only caution: they may wait for more files, or be made again.
     pub(in crate::engine) fn copy_moment(&mut self, moment: &CopyMoment) -> Result<(), Fatal> {
         // During the first scan, or after events were lost, files may have come and gone unseen. A copy could name one
         // that no host will ever have.
@@ -117,6 +118,7 @@ impl Engine {
         // So may files in a new directory that had no watch yet.
         let mut unwatched = moment.unwatched.iter().filter(|path| path.overlaps(&moment.directory));
         unwatched.try_for_each(|path| self.miss(path))?;
+        // Any reported path in the directory counts, unless the watcher saw it deleted before the moment.
         let existed = |path: &RelPath| moment.had(path);
         // These names were seen, but had changed or gone before they could get a row. Without a row, such a file cannot
         // be awaited, so it spoils the copy. Its new look is requested for the sake of the next copy. Below a directory
@@ -171,7 +173,8 @@ impl Engine {
         let is_file = |row: &Placed| row.seen.is_some() && !row.is_seen_directory();
         let Some(row) = self.row(id)?.filter(is_file) else { return Ok(()) };
         // A file is needed only if the log lacks it at this path. That includes a renamed one, since an upload may have
-        // been sent under a temporary name. A mere edit is not, and databases do not wait for each other.
+        // been sent under a temporary name. A mere edit is not, since a standby has a file at that path, and only that
+        // is promised. And databases do not wait for each other.
         let place = self.place_of(&row)?;
         // A successor is needed although the log has its path, because the log's bytes there are those of the deleted
         // file.
@@ -223,6 +226,7 @@ impl Engine {
             self.writers.needed.lingering.insert(id, since_ms);
             // The row goes on as if the file were there, so it must not wait for a look at it.
             self.pending.end_look(id);
+            // The row shows a deleted file now, so that a new one at its name counts as a successor and not as an edit.
             self.writers.reused.outdate(id);
         }
         Ok(lingers)
@@ -269,6 +273,8 @@ impl Engine {
         for (id, since_ms) in self.writers.needed.lingering.clone() {
             if !self.can_save_copy(id, since_ms)? {
                 self.lose_needed(id)?;
+                // `gone_at` asks again whether the row lingers. Its time is therefore removed only afterwards, or it
+                // would begin anew.
                 if let Some(row) = self.row(id)? {
                     self.gone_at(row.parent, &row.name)?;
                 }

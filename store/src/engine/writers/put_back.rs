@@ -59,6 +59,7 @@ impl Engine {
         let mut names = Vec::new();
         let mut row = row.clone();
         while names.len() < DEPTH_MAX {
+            // A file in quarantine is proposed at the path where it belongs in the log's tree.
             let top = if row.parent == LocalId::QUARANTINE {
                 self.home_path_in_log(&row)?
             } else {
@@ -78,7 +79,8 @@ impl Engine {
     fn crossed_by(&self, row: &Placed, decision: &Decision) -> Result<Option<Fence>, Fatal> {
         let was_directory = row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory);
         match decision {
-            // Moving a directory also moves a writer's directory below it.
+            // Moving a directory also moves a writer's directory below it. Unlike a deletion, a move counts even if the
+            // log lacks that directory, since it can bring files to that path.
             Decision::Propose(parts) if was_directory && parts.place == Part::Change => {
                 self.fence_of(row, Reach::Tree)
             }
@@ -110,13 +112,15 @@ impl Engine {
             return Ok(false);
         }
         let refused = self.writers.refused.remove(&id);
-        // The log also refuses changes that cross a fence only by their effects, which this node cannot foresee.
-        // Without `refused`, such a change would be proposed again and again.
+        // The log also refuses changes that cross a fence only by their effects, such as an edit that makes a deleted
+        // parent directory again. This node cannot foresee that. Without `refused`, such a change would be proposed
+        // again and again. If the work is delayed below, the change is proposed and refused once more.
         let Some(fence) = self.crossed_by(row, decision)?.or(refused) else { return Ok(false) };
 
         if row.seen.is_some() && self.abandoned_by(row)?.is_some() {
-            // The directory above it is gone (`abandoned_by`), so this is no move, and the file has to be found first:
-            // it cannot be kept from a path that no longer leads to it. A deleted row has no file to find.
+            // A directory above it has left its place (`abandoned_by`), so the row's path no longer leads to the file,
+            // and it cannot be kept from there. `check_directory_of` marks the row as missing: the file then turns up
+            // elsewhere, or counts as deleted. A deleted row has no file to find.
             return self.check_directory_of(id).map(|()| true);
         }
         // Damage from a power outage (`suspect`) is no user's change, and is just repaired, without an alarm. But
@@ -168,10 +172,14 @@ impl Engine {
         if is_by_user {
             self.report_set_aside(&fence);
         }
+        // A change that is taken back needs no approval, so it leaves any hold. `hold: None` below does the same for
+        // the row.
         self.pending.forget_deletion(id);
-        // A deleted file loses its row, so the log's file counts as not placed yet and comes back.
+        // Only a deleted file has no view here, since an unread one gets no decision. It loses its row, so the log's
+        // file counts as not placed yet and comes back.
         let Some(view) = actual else { return self.set_row(id, None).map(|()| true) };
-        // A new file gets a base that the log does not have, so placing removes it.
+        // A new file gets a base that the log does not have, so placing removes it. A `superseded` base has an empty
+        // version, so any version of the log is ahead of it.
         let file = row.base.as_ref().map_or(never_logged(id), |base| base.id);
         let base = Some(Base::superseded(file, view));
         self.set_row(id, Some(&Placed { base, hold: None, ..row.clone() }))?;
@@ -179,7 +187,8 @@ impl Engine {
     }
 
     /// Whether a row is a database that cannot be kept yet, which is reported once. A kept journal would be out of date
-    /// after the next commit, and a database with two names is never rolled back.
+    /// after the next commit. And keeping makes a hard link, but the daemon does not roll back a database with two
+    /// names, so a journal that the program leaves would block it.
     fn is_busy_database(
         &mut self,
         id: LocalId,
@@ -198,6 +207,7 @@ impl Engine {
         // Any other program may commit at any time. The row is looked at again and again, so only the first look
         // reports it.
         if self.writers.busy_databases.insert(id) {
+            // This only adds a line to the list, so a failure loses no bytes.
             self.set_aside_row(id, row, KEPT_WHEN_CLOSED, false)?;
             self.report_set_aside(fence);
         }
@@ -214,13 +224,15 @@ impl Engine {
         let refused = self.writers.refused.remove(&id);
         let Some(fence) = self.fence_around(row)?.or(refused) else { return Ok(false) };
         if !self.is_live() {
-            // The writers may still be those of the past.
+            // The writers may still be those of the past. The caller may queue the edit. If it does cross a fence, the
+            // log refuses it, and it comes here again.
             return Ok(false);
         }
         self.pending.unqueue(id);
         let mut row = row.clone();
         // Until its content is known and the disk has kept it, the file stays in quarantine as an edit, since it may be
-        // the only copy. Without a base there is no version from which it could count as unedited.
+        // the only copy. Without a base there is no version from which it could count as unedited, so such a file
+        // stays.
         if let Some(body) = row.seen.as_ref().and_then(|seen| seen.body.clone())
             && self.set_aside_row(id, &row, "changed", true)?
             && let Some(base) = &mut row.base

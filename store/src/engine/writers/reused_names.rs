@@ -7,7 +7,9 @@
 //! because the other hosts may serve those files.
 //!
 //! The row of a deleted file *lingers* while a copy needs that file and its bytes can still be sent (`needed_files`). A
-//! *draft* is the next proposal while it is put together.
+//! *draft* is the next proposal while it is put together. All this applies only in directories whose rule `writer`
+//! names this host, since only there is the order of databases and files promised. In a service it applies only while
+//! cuts are off.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,9 +105,11 @@ impl Engine {
         let is_deleted =
             (hint.shows_deletion() && !is_swapped) || self.writers.reused.outdated(id).is_some();
         if is_deleted && self.own_directory(id)?.is_some() {
+            // Each look starts from this, since an earlier successor may be gone; `defers_successor` notes one that it
+            // finds. A copy that is made while a `Successor` has no row is given up, because it may refer to that file.
             self.writers.reused.outdated.insert(id, AtName::NothingComplete);
-            // If its bytes can no longer be sent, the copies that need it are given up. They would have a row without
-            // its file.
+            // If its bytes can no longer be sent, the copies that need it are given up. They could have an SQL row for
+            // a file that no host has.
             if !self.lingers(id)? {
                 self.lose_needed(id)?;
             }
@@ -140,9 +144,12 @@ impl Engine {
         // edit, the successor would not be awaited, and a database could be sent with the former file's bytes under
         // that name.
         if (is_outdated || row.seen.is_none()) && !is_back {
+            // This gives up the copies that need the former file, and ends the row's waits, which were for that file.
             self.row_loses_file(id)?;
             self.succeed(id)?;
         }
+        // `WENT` says that the name had disappeared, which is so even if the same file is back. Without it, the caller
+        // would take a reused name for an overwrite.
         Ok(if is_outdated { hint.with(Hint::WENT) } else { hint })
     }
 
@@ -159,7 +166,8 @@ impl Engine {
         }
         // Without databases nothing waits for them, so they may be sent as rarely as any busy file.
         if self.writers.order.has_databases() {
-            // Several files in a row are not one that keeps changing, for which no database would wait.
+            // No database waits for a file that keeps changing. A series of successors must not come to count as one,
+            // or a database would be sent without them.
             self.contents.changing.forget(id);
         }
         Ok(())
@@ -167,8 +175,8 @@ impl Engine {
 
     /// Whether a row is a successor that may replace the deleted file only together with the databases.
     pub(super) fn goes_with_databases(&self, id: LocalId) -> Result<bool, Fatal> {
-        // A successor that is a database itself waits for files. If it waited for databases too, it would wait for
-        // itself.
+        // A successor that is a database itself (`is_ordered_database`) waits for the files beside it. If it waited for
+        // databases too, it would wait for itself.
         if !self.writers.reused.is_successor(id) || self.is_ordered_database(id) {
             return Ok(false);
         }

@@ -1,4 +1,5 @@
-//! The requests that read and change the records of the services: the admin's order for each, and its last turns.
+//! The requests that read and change the records of the services. A record has what the admin has ordered, such as to
+//! run or to stop, and the last *turns*: which host has held the service's lock, and when.
 
 use pickbox_types::op::Op;
 use pickbox_types::requests::{Answer, Query, Request};

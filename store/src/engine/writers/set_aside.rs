@@ -2,8 +2,9 @@
 //! versions replace it. It may be the only copy, as after a takeover.
 //!
 //! Such a *set* has the list `changes`, and the files below `files/` at their paths. A file gets a second name there
-//! while it is still in the folder, so it is kept at once whatever its size, and a database has its log beside it. A
-//! set *is a problem* if it raises an alarm until the admin has dealt with it.
+//! while it is still in the folder, so it is kept at once whatever its size, and a database has its log beside it.
+//! Until the file is replaced, further writes change the kept one too. A set *is a problem* if it raises an alarm until
+//! the admin has dealt with it.
 
 use std::path::PathBuf;
 
@@ -25,7 +26,8 @@ use crate::placed::{LocalId, Placed};
 const SETS: &str = "writer";
 const LIST: &str = "changes";
 const FILES: &str = "files";
-/// The entry of the list for a database that is still in use.
+/// The entry of the list for a database that is still in use. A copy would be outdated by its next commit. So it is not
+/// replaced until its programs have closed it, and is set aside then.
 pub(super) const KEPT_WHEN_CLOSED: &str = "kept-when-closed";
 /// A change after so long a pause begins a new set.
 const PAUSE_MS: u64 = 60_000;
@@ -86,6 +88,7 @@ pub(in crate::engine) fn keep(
             // A part of a file must not pass for the whole.
             copied.inspect_err(|_| drop(to.unlink(kept)))
         }
+        // A symlink is made anew only if the kernel has refused the link. Any other error leaves it not kept.
         Err(FolderError::Blocked { .. }) if stat.kind == Kind::Symlink => {
             to.symlink(kept, &from.read_link(name)?.1)
         }
@@ -251,7 +254,8 @@ impl Engine {
             remove_tree(&sets, old, DEPTH_MAX)?;
         }
         // The oldest and the newest stay, so the one after the oldest makes room for a new problem. A harmless change
-        // adds no such set, and must not cost one that may have the only copy of a file.
+        // adds no such set, and must not cost one that may have the only copy of a file. That set may have only copies
+        // too, but without a limit the disk would fill up.
         if is_problem
             && full.len() >= 2 * KEPT_SETS
             && let Some(middle) = full.get(KEPT_SETS)
@@ -267,15 +271,17 @@ impl Engine {
         directory(&sets, &self.writers.set.insert(OpenSet { name, used_ms: now_ms }).name)
     }
 
-    /// The directory of the sets, if there is one. It may be in the state directory or on the folder's mount.
+    /// The directory of the sets, if there is one. It is on the folder's mount if the state directory is not, since
+    /// hard links cannot cross mounts. One that cannot be opened counts as absent.
     fn existing_sets(&self) -> Option<Dir> {
         let state = self.disk.state.dir().ok()?;
         let mut tops = [&state].into_iter().chain(self.disk.state.near().map(|(near, _)| near));
         tops.find_map(|top| top.open_dir(&made(DISCARDED)).ok()?.open_dir(&made(SETS)).ok())
     }
 
-    /// Counts the changes in the directory of a service that are a problem, and discards their files if the request says
-    /// so. A set stays for as long as it has anything else that is a problem.
+    /// Counts the changes in the directory of a service that are listed in sets which are a problem, and discards their
+    /// files if the request says so. A set stays, with its whole list, for as long as it has anything else that is a
+    /// problem.
     pub(in crate::engine) fn review_sets(&self, request: &LostRequest) -> Result<u64, FolderError> {
         let Some(sets) = self.existing_sets() else { return Ok(0) };
         let services = self.index.services().all();
@@ -311,7 +317,7 @@ impl Engine {
     pub(in crate::engine) fn set_aside_alarm(&self) -> Option<Alarm> {
         let sets = self.existing_sets()?;
         // At most `KEPT_WITHOUT_CONTENTS` sets are harmless, so one more name finds a problem if there is any. A
-        // directory that cannot be read counts as one.
+        // directory that opens but cannot be listed counts as one.
         let some = sets.first_names(KEPT_WITHOUT_CONTENTS + 1);
         if !some.may_be(|names| names.iter().any(|set| !lacks_contents(set))) {
             return None;

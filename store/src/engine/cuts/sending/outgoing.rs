@@ -24,12 +24,16 @@ use crate::engine::cuts::sealed::{CutContent, CutFile, SealedCut, SendFailure};
 #[derive(Debug)]
 pub(super) struct OutgoingCut {
     pub(super) directory: RelPath,
+    /// The entry that granted the writer's lock. The log refuses the cut if another turn has begun.
     token: Index,
+    /// When the directory last stood still, if that is known. The last entry bears this time.
     paused_ms: Option<u64>,
+    /// Counts the cuts of this run, so that a part of an abandoned cut of the same turn is not taken for one of this.
     number: u64,
     /// An offered file has the placeholder [`UNREADABLE`] as its content, until its offer has told the hash.
     steps: Vec<Step<Incoming>>,
-    /// Operations that go into the entry of the last part, because they keep or pin the cut before this one.
+    /// Operations that preserve the cut before this one in the history, as before a mass deletion. They go into the
+    /// entry of the last part, so that the loss cannot take effect without them.
     companions: Vec<Op>,
     /// The number of steps that the log has collected.
     collected: usize,
@@ -180,6 +184,7 @@ impl OutgoingCut {
         self.full_nodes.remove(&ticket);
         // Another offer keeps the same content on the peers, so this one is not needed. That is checked only at the
         // first report: at a later one, the offer would find its own hash, and the content would lose its only offer.
+        // The caller sees that the ticket is gone, and ends the offer.
         if is_first && !self.contents.insert(part.content) {
             self.offers.remove(&ticket);
         }
@@ -207,7 +212,7 @@ impl OutgoingCut {
     }
 
     /// Fails the whole cut, because a file has changed or cannot be read. Without that file it would not be a true
-    /// state.
+    /// state. The ticket must be one of its offers, which the callers have checked: any other would clear the failure.
     pub(super) fn spoil(&mut self, ticket: Ticket) {
         let step = self.offers.get(&ticket).and_then(|offer| self.steps.get(offer.step));
         self.failure = step.map(|step| SendFailure::File(step.target().clone()));
@@ -246,7 +251,8 @@ impl OutgoingCut {
             all().min_by_key(|holders| holders.len())?.iter().copied().collect();
         let mut common = fewest.clone();
         common.retain(|node| all().all(|holders| holders.contains(node)));
-        // Naming too few would get a sound cut refused each time.
+        // Naming too few would get a sound cut refused each time. The leader then checks only the holders of one file.
+        // The others are checked here, by `regroup`, when this node learns of new members.
         Some(if quorum.satisfied(|node| common.contains(&node)) { common } else { fewest })
     }
 }

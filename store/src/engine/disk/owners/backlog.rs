@@ -19,9 +19,9 @@ const RETRY_MS: u64 = 1_000;
 pub(super) enum Delay {
     /// The file is being changed, or a look-up has no answer.
     Busy,
-    /// The file has been right since this change time, but the row does not show that yet. The row stays in the
-    /// backlog, since the notes that keep the correction from counting as an edit are dropped when the backlog is
-    /// empty.
+    /// The file has been right since this change time, but the row does not show that yet. The row stays in the backlog
+    /// until it has that change time. Once the backlog is empty, `stand_ins` drops its notes of the former and new
+    /// numbers, and a late sighting of the correction would be sent as a user's `chown`.
     Unseen(Time),
     /// The file system refuses the correction.
     Failed(Errno),

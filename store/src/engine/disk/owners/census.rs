@@ -43,7 +43,8 @@ impl Census {
         Self { rule, me, counts: BTreeMap::new() }
     }
 
-    /// The uses of a row, each once. Root's files have none.
+    /// The uses of a row, each once. Root as the owner is no use. ACLs count even where owners are not replicated,
+    /// since they are set there too.
     pub(super) fn uses(&self, row: &Placed) -> Vec<AccountUse> {
         let Some(seen) = &row.seen else { return Vec::new() };
         let mut uses: Vec<_> = AccountKind::ALL
@@ -51,7 +52,7 @@ impl Census {
             .filter_map(|kind| self.owner_use(kind, row, seen))
             .collect();
         // A list whose accounts are all missing is not on the disk. The row then has it among the attributes that the
-        // disk could not store, and it must be counted so that it is set when an account comes.
+        // disk could not store (`!is_whole`), and it must be counted so that it is set when an account comes.
         if seen.xattrs.has_lists() || !seen.is_whole() {
             let lists = seen.attributes().xattrs.lists();
             // A placeholder stands for an unknown name or a list that is too long, not for an account.

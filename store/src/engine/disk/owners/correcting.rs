@@ -139,6 +139,8 @@ impl Engine {
         for (used, local) in
             wrong.map(|(used, verdict)| (used.clone(), verdict.local)).collect::<Vec<_>>()
         {
+            // This forgets the former numbers of the account's entries. With them, the next look-up would find the use
+            // wrong again, and an entry that a user removes would be put back as one that awaits its correction.
             stand_ins.end_listed(used.account(), local.id);
             verdicts.record(used, Verdict::right(local));
         }
@@ -178,7 +180,8 @@ impl Engine {
         if before == after && after.ids() == seen.stat.ids() {
             // File and row are right. But after two corrections that cancel out, a sighting from between them may still
             // be on its way. It would count as an edit without the notes, so the row stays in the backlog until it has
-            // the change time of the correction.
+            // the change time of the correction (`since`). The file's own time would keep a busy file's row here for
+            // ever. It counts only if it is the earlier one, since the row cannot get ahead of it.
             let since = self.disk.owners.backlog.unseen_since(id);
             return Ok(since
                 .filter(|since| seen.stat.ctime < after.ctime.min(*since))
@@ -224,6 +227,8 @@ impl Engine {
         if !before.same_inode(&seen.stat) || self.inbound.writes_to(&before) {
             return Err(Delay::Busy);
         }
+        // This keeps the row's account if the number is unchanged, or differs by a noted correction. After a user's
+        // `chown` it is another account.
         let owner = self.seen(before, None, Some(seen)).owner;
         let mut ids = before.ids();
         let mut stat = before;
@@ -234,6 +239,8 @@ impl Engine {
             {
                 let wanted =
                     self.disk.owners.verdicts.get(used).and_then(|verdict| verdict.local.id);
+                // Each verdict on an owner has a number, even for a missing account. So only a use that still awaits
+                // its look-up waits here.
                 ids.set(*kind, wanted.ok_or(Delay::Busy)?);
             }
         }
@@ -291,7 +298,8 @@ impl Engine {
         let Attributes { mode, xattrs, .. } =
             self.seen(stat, None, Some(seen)).with(Some(read.attached)).attributes();
         let present = dir.user_attributes(name, &stat)?.0.lists;
-        // The entries of renamed or deleted accounts keep their numbers.
+        // The entries of renamed or deleted accounts keep their numbers. The two cases look alike, and a renamed
+        // account must not lose its rights. If another account has the number, an alarm asks a person to decide.
         let kept =
             self.disk.owners.kept_entries(&xattrs.lists(), &present).map_err(|_| Delay::Busy)?;
         let accounts = &mut self.disk.owners.accounts;
@@ -311,7 +319,8 @@ impl Engine {
             // is. Setting the access list would give those rights back, so it is left as it is.
             access = None;
         }
-        // A list that names nobody any more stays too: its removal would take several calls, and look like a user's.
+        // Entries without a number are left out. `change_lists` leaves a list that is `None` alone, and removes none,
+        // even if it names nobody any more: a removal would take several calls, and look like a user's.
         let mut here = |list: AccessList<Principal>| {
             list.called(|kind, who| {
                 kept.get(&(kind, who.clone())).copied().or(accounts.id_of(kind, who).ok().flatten())

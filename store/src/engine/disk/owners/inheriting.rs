@@ -29,7 +29,8 @@ fn inherit(kind: AccountKind, seen: &mut Seen, other: &Seen) {
 
 impl Engine {
     /// Whether any row can have a stand-in. It cannot if owners are not replicated, or if no row uses an account that
-    /// could be missing, as in a folder of root's files.
+    /// could be missing, as in a folder of root's files. The `census` counts the rows by such accounts. There is none
+    /// where numbers cannot stand in (`--owners numeric`), nor before the start has counted the rows.
     fn has_stand_ins(&self) -> bool {
         let owners = &self.disk.owners;
         owners.rule == OwnerRule::Keep
@@ -57,6 +58,7 @@ impl Engine {
         if !self.has_stand_ins() {
             return Ok(());
         }
+        // A renamed file has one name, and inherits from its former row: the caller uses `inherit_from_inode` for it.
         if seen.stat.nlink > 1
             && let Some(other) = self.seen_elsewhere(&seen.stat)
         {
@@ -116,15 +118,17 @@ impl Engine {
             let account = agreed.get(kind);
             let held = seen.stat.ids().get(kind);
             // The row reads its number literally, as root or as a number without a name, and placing would choose just
-            // that number for the log's account. So it is a stand-in and no `chown`. If the number was lent to a
-            // missing account, that is noted, so that it can be taken back.
-            // A number with a name here is a real account's, and one that placing would not choose was set by a user.
-            // Adopting either would keep that `chown` from being sent.
+            // that number for the log's account. So it is a stand-in and no `chown`. A number with a name here is a
+            // real account's, and one that placing would not choose was set by a user. Adopting either would keep that
+            // `chown` from being sent. If `own.id()` is not `held`, the row already knows an account behind the number,
+            // which must not be replaced.
             if own.id() == held
                 && (held == 0 || own.name().is_empty())
                 && self.disk.owners.accounts.owner_id(kind, account) == Ok(held)
             {
                 meant.set(kind, account.clone());
+                // This notes that the file has the number only because its account is missing. If a new account takes
+                // the number, the file then goes to root instead of to that stranger.
                 self.disk.owners.lend_if_new(kind, account, held);
             }
         }

@@ -41,10 +41,12 @@ impl Owners {
     pub(super) fn lend_if_new(&mut self, kind: AccountKind, account: &Account, id: u32) -> bool {
         let used = AccountUse::Owner { kind, account: account.clone(), held: id };
         // If files of the account have this number already, it is either noted as a loan, or was the account's own
-        // before a rename. A note would turn the latter into a loan, and those files would go to root.
+        // before a rename. A note would turn the latter into a loan, and those files would go to root. There is no
+        // census only until the start has counted the rows, and each use counts as the first until then.
         let is_first_use = || self.census.as_ref().is_none_or(|census| census.count(&used) == 0);
-        // A look-up without an answer does not show that the account is missing. A note for an account that exists
-        // could cost it its files after a rename. Root's number is never a loan.
+        // A look-up without an answer does not show that the account is missing, and the callers give no number out
+        // then. A note for an account that exists could cost it its files after a rename. Root's number is never a
+        // loan.
         let is_new = id != 0
             && is_first_use()
             && self.accounts.id_of(kind, &account.principal()) == Ok(None);
@@ -72,11 +74,13 @@ impl Owners {
             return Ok(None);
         }
         if self.accounts.other_holder(kind, &who, held)?.is_none() {
-            // No other account has the number, so there is no sign of a rename.
+            // No other account has the number, so there is no sign of a rename. If one has it, it may be the same
+            // person, even if the name `who` exists under another number.
             return Ok(None);
         }
         if self.stand_ins.may_take_back(kind, account, held) {
-            // The number was only lent, so the account that has it now is a stranger to this file.
+            // The number was only lent, or a correction from or to it is under way. So the account that has it now is a
+            // stranger to this file.
             return Ok(None);
         }
         Ok(Some(held))
@@ -96,6 +100,8 @@ impl Owners {
             if self.accounts.id_of(kind, who)?.is_some() {
                 continue;
             }
+            // Each look-up of an account in ACLs notes the number that it has then. `flatten` skips the note that it
+            // was missing.
             for number in self.stand_ins.listed_as(kind, who).flatten() {
                 let holder = self.accounts.principal(kind, number)?;
                 // Only an entry that is there stays. A new one could give rights to a stranger who has the number now.
@@ -130,7 +136,7 @@ impl Engine {
         record: &Record,
     ) -> Result<KeptNumbers, AccountUnknown> {
         // No row uses an account that could have been renamed, as in a folder of root's files. This saves the reads
-        // below.
+        // below. Without a census, owners go by number (`--owners numeric`), or the start has not counted the rows yet.
         if self.disk.owners.census.as_ref().is_none_or(|census| census.all().next().is_none()) {
             return Ok(KeptNumbers::new());
         }
@@ -147,7 +153,8 @@ impl Engine {
             && let Ok((found, _)) =
                 self.dir(parent).and_then(|dir| dir.user_attributes(&name, &seen.stat))
         {
-            // For a new file these are the lists of its directory, whose own access list is not inherited.
+            // After a failed read no entry is kept, so a renamed account loses its entry on this disk. For a new file
+            // these are the lists of its directory, whose own access list is not inherited.
             let access = if is_new { None } else { found.lists.access };
             kept = self
                 .disk
@@ -186,7 +193,9 @@ impl Engine {
             if self.disk.owners.lend_if_new(kind, owner.get(kind), ids.get(kind)) {
                 self.save_stand_ins();
                 // After a crash, a loan without a note would count as a kept number, and a later account with that
-                // number would gain the file. So root stands in until the note is on the disk.
+                // number would gain the file. So root stands in until the note is on the disk, and a correction gives
+                // the file its number then. The same goes for further files: no row has the number yet, so
+                // `lend_if_new` holds for them too.
                 if !self.disk.owners.stand_ins.is_saved() {
                     ids.set(kind, 0);
                 }

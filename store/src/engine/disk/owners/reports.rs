@@ -38,7 +38,8 @@ fn bare(who: &Principal) -> String {
     }
 }
 
-/// What becomes of a use while its account is missing.
+/// What becomes of a use while its account is missing. `held` is the number that the files have on this disk. It is
+/// root's if the log's number belongs to another account here.
 fn effect(used: &AccountUse) -> String {
     match used {
         AccountUse::Owner { held: 0, .. } => "given to root".to_owned(),
@@ -80,13 +81,16 @@ impl Owners {
 impl Engine {
     /// The problems with accounts. Any user of the host may read them, so they name no file.
     pub(in crate::engine) fn account_alarms(&mut self) -> Vec<Alarm> {
+        // This makes the look-ups that are due. Without it, the alarms could miss an account that has just come or
+        // gone.
         self.review_accounts();
         let backlog = &self.disk.owners.backlog;
         let node = &self.name;
         let mut alarms = Vec::from_iter(self.missing_accounts_alarm());
         alarms.extend(self.changed_accounts_alarm());
-        // A refused correction needs a person. Corrections that are merely under way end by themselves, and are
-        // mentioned only if no other alarm about accounts keeps the status from looking healthy.
+        // A refused correction needs a person. Corrections that are merely under way (not tried yet, or to be repeated)
+        // end by themselves, and are mentioned only if no other alarm about accounts keeps the status from looking
+        // healthy.
         if backlog.uncorrected().any(|(_, delay)| matches!(delay, Delay::Failed(_))) {
             let text = format!(
                 "the owners or ACLs of some files on {node} cannot be corrected: run `pickbox status` there; its \
@@ -113,6 +117,8 @@ impl Engine {
         // Those with a holder are in the other alarm: after a rename, creating the account would be the wrong advice.
         for (used, _) in problems.filter(|(_, verdict)| verdict.holder.is_none()) {
             let (kind, who) = used.account();
+            // The census has the number of rows for each use. Verdicts exist only once there is one, so the `?` is only
+            // defensive.
             *missing.entry((who, kind)).or_default().entry(effect(used)).or_default() +=
                 owners.census.as_ref()?.count(used);
         }
@@ -181,12 +187,14 @@ impl Engine {
     fn uncorrected_line(&self, id: LocalId, delay: Delay) -> Result<String, Fatal> {
         let why = match delay {
             Delay::Failed(errno) => format!("cannot be corrected: {}", errno_words(errno)),
+            // The file is being changed, a look-up is open, or only the row lags behind. The daemon tries again itself.
             Delay::Busy | Delay::Unseen(_) => "is not corrected yet".to_owned(),
         };
         Ok(format!("{}: its owner or ACL {why}", self.shown_path(id)?))
     }
 
-    /// The lines of STATUS about files whose correction has to be repeated.
+    /// The `waiting` lines of STATUS about files whose correction has to be repeated. Unlike alarms, those lines are
+    /// not for every user of the host, so they may name files.
     pub(in crate::engine) fn uncorrected_lines(&self) -> Result<Vec<String>, Fatal> {
         let rows = self.disk.owners.backlog.uncorrected().take(NAMED_MAX);
         rows.map(|(id, delay)| self.uncorrected_line(id, delay)).collect()
@@ -234,6 +242,8 @@ impl Engine {
         for used in self.row(id)?.iter().flat_map(|row| owners.uses(row)) {
             let (kind, who) = used.account();
             let (text, action) = match owners.verdicts.get(&used) {
+                // The files have another number than they should. The daemon corrects that itself, so a person gets no
+                // advice yet.
                 Some(verdict) if verdict.is_wrong => (
                     format!("it is not corrected yet for the {kind} {}", bare(&who).escape_debug()),
                     None,

@@ -21,7 +21,8 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
 impl Owners {
-    /// Whether the rows are still to be counted.
+    /// Whether the rows are still to be counted. They never are with `--owners numeric`, or if the host's accounts
+    /// cannot change (`may_change`): no number can become wrong then, so nothing is corrected or noted.
     pub(in crate::engine) fn lacks_census(&self) -> bool {
         self.census.is_none() && self.accounts.may_change()
     }
@@ -31,6 +32,7 @@ impl Owners {
         if !self.lacks_census() {
             return;
         }
+        // This drops the notes about accounts that no ACL names any more, and marks those that lack a note.
         self.stand_ins.resume(&census);
         // The last run left corrections unfinished. Their files may be wrong even if all rows look right.
         if self.stand_ins.has_renumberings() {
@@ -74,6 +76,8 @@ impl Engine {
     /// Reads which corrections the last run may have left unfinished.
     pub(in crate::engine) fn load_stand_ins(&mut self) -> Result<(), Fatal> {
         if self.disk.owners.accounts.may_change() {
+            // A power outage may have undone a correction that the rows show. The file's former number must not be sent
+            // as a user's `chown` then.
             self.disk.owners.stand_ins =
                 StandIns::load(&self.disk.state.dir()?, self.lifecycle.outage.is_some())?;
         }
@@ -103,8 +107,9 @@ impl Engine {
                         backlog.search_after(Some(LocalId::ROOT));
                     }
                 }
-                // The first look-up has no answer. Root has these files because the account was missing, and nothing says
-                // that it has come. So the problem is reported meanwhile, and the look-up is repeated.
+                // The first look-up has no answer. Root's own files are no use, so root has these because their account
+                // was missing, and nothing says that it has come. `is_missing` reports that meanwhile, `right` starts
+                // no correction, and the look-up is repeated.
                 Err(_)
                     if verdicts.get(&used).is_none()
                         && matches!(used, AccountUse::Owner { held: 0, .. }) =>
@@ -134,12 +139,15 @@ impl Engine {
         let Owners { accounts, stand_ins, .. } = &mut self.disk.owners;
         match used {
             AccountUse::Listed { kind, who } => {
-                // Before `Level::RULES`, a list that names nobody is read as none, so lists are not corrected yet.
+                // `note_listed` says whether entries on the disk may be absent or have a former number. Before
+                // `Level::RULES` they are not corrected: a list that is left without a named user or group is read as
+                // no list, and would be sent as its removal.
                 let is_wrong = stand_ins.note_listed(*kind, who, accounts)?
                     && self.index.level() >= Level::RULES;
                 let local = accounts.local_principal(*kind, who)?;
                 let mut holder = None;
-                // The entries of a missing account keep their number, which another account may have by now.
+                // The entries of a missing account keep their number, which another account may have by now. That
+                // changes no file: it only makes the alarm name that account, so that a person decides.
                 if local.is_missing {
                     for number in stand_ins.listed_as(*kind, who).flatten() {
                         holder = holder.or(accounts.other_holder(*kind, who, number)?);
@@ -167,6 +175,7 @@ impl Engine {
             let local = LocalAccount { id: Some(held), is_missing: true };
             return Ok(Verdict { holder, ..Verdict::right(local) });
         }
+        // `local_owner` always gives a number, at worst root's, so `unwrap_or` is only defensive.
         let change = Renumbering { from: held, to: local.id.unwrap_or(held) };
         // A number that the file system refuses is not asked for, or the correction would never end.
         let is_wrong = change.to != held && self.can_give_to(kind, change.to);
@@ -183,6 +192,8 @@ impl Engine {
         }
         let stand_ins = &mut self.disk.owners.stand_ins;
         if !is_wrong {
+            // If a correction away from `held` had begun, some files have to get `held` back. This notes that way back,
+            // or it would be sent as a user's `chown`.
             stand_ins.note_right_owner(kind, account, held);
             return Ok(Verdict::right(LocalAccount { id: Some(held), ..local }));
         }

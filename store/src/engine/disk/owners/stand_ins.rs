@@ -77,6 +77,8 @@ impl StandIns {
     pub(super) fn load(state: &Dir, had_outage: bool) -> Result<Self, FolderError> {
         // The loans follow the notes, where 0.5.0 does not look for anything.
         let whole: Option<(Notes, Loans)> = state_file::read(state, FILE).known()?.flatten();
+        // The file is missing, damaged or from 0.5.0. The first review then notes each free number of a missing account
+        // as a loan.
         let lacks_loans = whole.is_none();
         let (notes, loans) = match whole {
             Some(whole) => whole,
@@ -98,7 +100,9 @@ impl StandIns {
         })
     }
 
-    /// Compares the notes with the accounts that the rows use at the start.
+    /// Compares the notes with the accounts that the rows use at the start. A note about an account that no ACL names
+    /// has numbers that no entry has, and would later call for a needless correction. `durable` need not follow, since
+    /// each start does this again.
     pub(super) fn resume(&mut self, census: &Census) {
         let listed = census.all().filter(|used| matches!(used, AccountUse::Listed { .. }));
         self.current.keep_listed(listed.map(AccountUse::account).collect());
@@ -114,11 +118,13 @@ impl StandIns {
         self.is_unsaved |= self.loans.remove(&(kind, account.clone(), id));
     }
 
-    /// Whether the files of an account may be taken from another one that has got their number: it was lent, or their
-    /// correction had begun while it was free.
+    /// Whether the files of `account` may be given another number, now that a different account of this host has their
+    /// number `id`. They may if it was lent, or their correction had begun while it was free. Otherwise that account
+    /// may be the same one after a rename, and would lose its files.
     pub(super) fn may_take_back(&self, kind: AccountKind, account: &Account, id: u32) -> bool {
         let mut begun = self.current.owners.get(&(kind, account.clone())).into_iter().flatten();
-        // A note with two equal numbers only records a way back, and begins no correction.
+        // A note with two equal numbers only records a way back, and begins no correction. Files that a correction has
+        // not reached have `from`, and the others `to`.
         self.loans.contains(&(kind, account.clone(), id))
             || begun
                 .any(|change| change.from != change.to && [change.from, change.to].contains(&id))
@@ -150,7 +156,8 @@ impl StandIns {
         // chose that number. Either is a `chown` that has to be sent.
         let is_corrected = all().any(|change| [change.from, change.to].contains(&before))
             && all().any(|change| change.to == now);
-        // The row shows a correction, but the disk lost it in an outage.
+        // An outage may have taken the file back to a number from before a correction. The row's number is not tested,
+        // so a user's `chown` to that former number passes too until the corrections end.
         let is_undone = self.may_be_undone && all().any(|change| change.from == now);
         // Without the last two, the daemon's own work would be sent, and could give the file to another account on all
         // hosts.
@@ -221,7 +228,9 @@ impl StandIns {
         self.current.listed.get(&(kind, who.clone())).into_iter().flatten().copied()
     }
 
-    /// A list as it was `read` from the disk, with the accounts of `source` in place of the numbers that stand for them.
+    /// A list as it was `read` from the disk, with the accounts of `source` in place of the numbers that stand for
+    /// them. `source` is the list that it came from: the row's, the log's, or the default list of its directory.
+    /// Otherwise an entry would be sent under the name of whoever has its number now.
     ///
     /// That includes the number that an account seems to have now. Names and numbers are looked up and cached apart, so
     /// the account of that number may be gone, or be another one.
@@ -235,12 +244,15 @@ impl StandIns {
         for kind in AccountKind::ALL {
             for (who, _) in source.entries(kind) {
                 for number in self.listed_as(kind, who).flatten() {
+                    // Without an answer, the entry was read as a placeholder, which keeps the list from being sent.
                     let Ok(alias) = accounts.principal(kind, number) else { continue };
                     // `alias` is what the number reads as now. If `source` has an entry for that account with the same
                     // rights, the entry on the disk is that account's own, and keeps its name.
                     let is_own = |entry: &(Principal, u16)| {
                         entry.0 == alias && read.entries(kind).contains(entry)
                     };
+                    // A placeholder is no account, and may stand for several numbers. Replacing it would let the list
+                    // be sent before their names are known.
                     let is_other = alias != *who && !alias.is_placeholder();
                     if is_other && !source.entries(kind).iter().any(is_own) {
                         aliases.insert((kind, alias), who);
@@ -266,7 +278,8 @@ impl StandIns {
         meant.add(agreed, |kind, who| {
             let mut numbers = self.listed_as(kind, who).peekable();
             // An entry awaits its correction if the notes have it as left out, or with another number than the present
-            // one. Otherwise a user has removed it, and it must not come back. `peek` only saves the look-up.
+            // one. Otherwise a user has removed it, and it must not come back. `peek` only saves the look-up. The
+            // entries of accounts that are still missing, or whose look-up has no answer, are added by `with_unknown`.
             numbers.peek().is_some()
                 && accounts.id_of(kind, who).is_ok_and(|id| numbers.any(|number| number != id))
         });
@@ -322,7 +335,8 @@ impl StandIns {
     pub(super) fn save(&mut self, state: &Dir) {
         if let Some(is_synced) = self.sync.as_ref().and_then(|sync| sync.result(Duration::ZERO)) {
             self.sync = None;
-            // No outage can undo the finished corrections now. After a failed sync, their notes stay.
+            // No outage can undo the finished corrections now. After a failed sync, their notes stay. `current` shrinks
+            // only together with a call of `end`, which replaces `sync`. So this result covers all that it lacks.
             if is_synced {
                 self.durable = self.current.clone();
                 self.is_unsaved = true;

@@ -92,7 +92,8 @@ impl Verdicts {
     /// Stores the result of a look-up. Returns whether it differs from the last one.
     pub(super) fn record(&mut self, used: AccountUse, verdict: Verdict) -> bool {
         self.open.remove(&used);
-        // A new account may be the missing one, or may take a number that has had no name so far.
+        // A new account may be the missing one, or may take a number that has had no name so far. It then has the files
+        // of that number, which has to be reported or corrected.
         let is_bare_number = matches!(used.account().1, Principal::Number(_));
         if verdict.local.is_missing || is_bare_number {
             self.watched.insert(used.clone());
@@ -128,7 +129,9 @@ impl Verdicts {
     /// let a service start before its new account has got its files.
     pub(super) fn refresh(&mut self, accounts: &mut Accounts, now_ms: u64) {
         if !self.is_complete() {
-            // The look-ups under way must not be dropped, nor the delay for them prolonged by each new client.
+            // The look-ups under way must not be dropped, nor the delay for them prolonged by each new client. If they
+            // are only a routine poll that the name service has not answered, this client gets neither a refresh nor a
+            // delay.
             return;
         }
         if now_ms < self.next_refresh_ms {
@@ -152,6 +155,7 @@ impl Verdicts {
             // A folder of root's files has no uses, and does not even poll the local tables.
             return Vec::new();
         }
+        // It is `None` only where accounts never change, and there are no uses there. So it never changes to `None`.
         let version = accounts.version();
         if self.version != version {
             // The local tables have changed: all uses are looked up at once, and clients wait for the answers.

@@ -30,7 +30,8 @@ impl Engine {
         if let Some(receiver) = &mut self.lifecycle.catchup.receiver {
             receiver.update_leader(from, at_least);
             if receiver.is_useful() {
-                // A state is the same from any node, so the transfer continues.
+                // The state that is coming still connects to the leader's log, so the transfer continues with its
+                // sender. If that falls silent, the receiver turns to the leader.
                 return Ok(());
             }
         }
@@ -103,6 +104,8 @@ impl Engine {
                 Ok(())
             }
             Err(ImportError::Index(error)) => Err(error.into()),
+            // The state is invalid, does not fit this node's, or has a format or level that this program does not know.
+            // The transfer begins again with the leader, which may send another one. The status shows why.
             Err(error) => self.refuse_state(&error),
         }
     }
@@ -123,11 +126,12 @@ impl Engine {
             return self.restart_transfer(None);
         }
         // The next start has to know why this node's log ends before its index. The note is committed with the state.
+        // If the state is refused, the note does no harm: it counts only while the index is at exactly that position.
         if let Some(position) = position {
             note_installed(&self.index, position)?;
         }
         // The state is durable as soon as it is installed. After a kill, the stored ignore rules of the former one must
-        // not be used with it.
+        // not be used with it. After a refusal, this only makes the next start search for the rules.
         self.drop_stored_rules()?;
         let before = self.index.position().index;
         match self.index.import_install(importer) {
@@ -162,11 +166,18 @@ impl Engine {
             self.inbound.unplaced.insert(id);
         }
         log::info!("event=state_installed index={}", at.index);
+        // By the newest run of each member, the connections tell it from a clone of its host. The log has missed the
+        // entries that name those runs.
         let runs = self.index.sessions().runs().collect();
+        // The digests, and a verdict that this node differs from the majority, are about the former state.
         self.forget_digests()?;
         self.out.push_back(Outgoing::Log(Command::StateInstalled { at, members, runs }));
+        // A client that follows the list of changes must be told of the gap, or it would miss the skipped ones.
         self.forget_changes()?;
+        // The level may have risen. Nodes of the first release are then shut out, since they would skip entries.
         self.require_current_protocol();
+        // After a power outage, the rows may not know versions that this node has sent. A later edit of such a file
+        // would conflict with the node's own version.
         self.note_own_writes_of_state(before)?;
         // `is_live`: the start is past the entry that opens this run, so disk and log are being compared. Otherwise
         // that entry, or `open_run` below, begins the comparison.
@@ -188,7 +199,8 @@ impl Engine {
         if open != Some(self.incarnation) {
             return Ok(());
         }
-        // That entry would also have told which entries came after a power outage.
+        // That entry would also have marked the end of a power outage in the log. Without an end, files that later
+        // entries change would count as possibly damaged, and a user's change of them could be undone.
         if self.lifecycle.outage.is_some() {
             self.end_outage_here()?;
             // After a kill, no entry would tell it again.

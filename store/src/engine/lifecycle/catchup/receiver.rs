@@ -32,7 +32,7 @@ pub(super) struct StateReceiver {
     next_ms: u64,
     /// Requests since the last page.
     unanswered: u32,
-    /// Consecutive states that were refused.
+    /// The states that were refused. The count ends with the receiver, when one is installed.
     refused: u32,
     /// Why the last one was refused.
     pub(super) refused_reason: Option<String>,
@@ -69,8 +69,9 @@ impl StateReceiver {
         }
     }
 
-    /// Begins again with the leader, because the received pages are useless. If the state was refused, the next request
-    /// waits, so that a bad state is not transferred over and over.
+    /// Begins again with the leader, because the received pages are useless. Without a `reason`, their sender has
+    /// dropped that state, or it no longer connects. With one, this node's index has refused it, as for wrong sums or
+    /// an unknown level. The next request then waits longer, so that a bad state is not transferred over and over.
     pub(super) fn restart(&mut self, importer: Importer, reason: Option<String>, now_ms: u64) {
         self.refused += u32::from(reason.is_some());
         let pause = ANSWER_MS.saturating_mul(1 << self.refused.min(5)).min(REFUSED_MS_MAX);

@@ -39,13 +39,15 @@ impl Engine {
                     sender.snapshot = None;
                 }
                 self.take_snapshot_for(&mut sender, |has| has.index >= at_least.index)?;
-                // An older state is of no use to the peer. It gets no answer, and asks again.
+                // The leader's log begins after `at_least`, so the peer could not go on from an older state. It gets no
+                // answer, and asks again.
                 if sender.position().is_some_and(|has| has.index >= at_least.index) {
                     self.send_page(to, &mut sender, Cursor::default())?;
                 }
             }
             Some(PageRequest::Continue { position, cursor }) => {
-                // If no entry was applied since the snapshot was dropped, a new one is the same.
+                // If no entry was applied since the snapshot was dropped, a new one is the same. A transfer that has
+                // begun goes on even if the log is not kept for it here: the leader may still have those entries.
                 self.take_snapshot_for(&mut sender, |has| has == position)?;
                 if sender.position() == Some(position) {
                     self.send_page(to, &mut sender, cursor)?;
@@ -95,9 +97,10 @@ impl Engine {
         self.lifecycle.catchup.end_idle_senders(self.clock.now_ms);
     }
 
-    /// Stops keeping the log for peers that have their last page, so that entries with erased contents can be dropped.
-    /// A peer that still lacks later entries fetches a new state.
-    /// A peer with an open request stays: it asks again for a page that was lost, and would have to begin anew.
+    /// Stops keeping the log for peers that have their last page, when an admin has ordered old contents to be erased.
+    /// The entries that contain them could not be dropped otherwise. A peer that still lacks later entries fetches a
+    /// new state. A peer with an open request stays: it asks again for a page that was lost, and would have to begin
+    /// anew.
     pub(in crate::engine) fn end_finished_senders(&mut self) {
         self.lifecycle
             .catchup

@@ -44,8 +44,10 @@ pub(super) struct Draft {
     /// A cache of which rows need which others.
     pub(super) needs: Needs,
     /// Whether it takes a lock. The position of its entry becomes the lock's token, so it cannot take a second one.
+    /// Writes of clients come after all rows, and are never taken back.
     pub(super) gives_lock: bool,
-    /// The versions that it replaces, counted for the guard against mass overwriting.
+    /// The versions that it replaces, counted for the guard against mass overwriting. Versions that are taken back stay
+    /// counted for this draft, which errs towards a hold.
     pub(super) displaced: DraftCount,
 }
 
@@ -61,11 +63,12 @@ struct Rows {
     aside: HashMap<LocalId, Location>,
     /// An estimate of the encoded size of all operations.
     bytes: usize,
-    /// The paths whose budget of versions it spends.
+    /// The paths whose budget it spends. That limits how often a path may change.
     versions: Vec<RelPath>,
     /// What the last [`Note::Existing`] says. Such a note holds for all later creations in the change.
     are_existing: bool,
-    /// The nodes that hold all large contents of the draft; `None` while it has none. They must be a majority.
+    /// The nodes that hold all large contents of the draft; `None` while it has none. They must be a majority: a
+    /// proposal names only one set of holders, and the leader refuses it otherwise.
     holders: Option<BTreeSet<NodeId>>,
 }
 
@@ -140,7 +143,8 @@ impl Draft {
         self.rows.made.contains_key(&id)
     }
 
-    /// The rows that this change brings to the log as directories.
+    /// The rows that this change brings to the log as directories. `Replace` is a file that became one. Their times
+    /// have to be sent too.
     pub(super) fn directories(&self) -> impl Iterator<Item = LocalId> {
         self.ops.iter().zip(&self.flights).filter_map(|pair| match pair {
             (
@@ -156,7 +160,8 @@ impl Draft {
         self.rows.made.get(&id).map(|op| Parent::Op(*op))
     }
 
-    /// Whether a thing has left its place in the log once this change is applied.
+    /// Whether a thing has left its place in the log once this change is applied. A done row that was only edited
+    /// counts too. That is harmless: the caller asks whether anything is left to wait for.
     pub(super) fn has_left(&self, id: LocalId) -> bool {
         self.is_done(id) || self.rows.aside.contains_key(&id)
     }

@@ -80,7 +80,7 @@ impl Engine {
         if row.seen.is_some() && (self.pending.is_held(id) || self.holds_rules(id, row)?) {
             return Ok(Drafted::Blocked(Blocker::HeldDeletion));
         }
-        // Too many overwrites would push the former versions out of the other hosts' histories.
+        // Too many overwrites or deletions would push the former versions out of the other hosts' histories.
         let cost = match self.weigh_overwrite(id, row, &draft.displaced)? {
             Ok(cost) => cost,
             Err(blocker) => return Ok(Drafted::Blocked(blocker)),
@@ -102,6 +102,8 @@ impl Engine {
         // Without a base, the log has nothing to delete.
         let Some(base) = row.base.clone() else { return Ok(Drafted::Taken) };
         // Only a queued deletion has passed the mass-deletion check. Sending any other would get around that check.
+        // `Taken` frees no name wrongly: `change_of_deleted` makes other rows wait for such a deletion, unless it will
+        // not be sent at all.
         if !self.pending.is_queued(id) {
             return Ok(Drafted::Taken);
         }
@@ -136,7 +138,8 @@ impl Engine {
         if !draft.has_room(0) {
             return Ok(Drafted::Full);
         }
-        // The deletion of an ignore file must not release the files that it has kept on their hosts.
+        // The deletion of an ignore file must not release the files that it has kept on their hosts. The operation
+        // `KeepIgnored` tells all hosts to go on ignoring those.
         if let Some(op) = self.keeps_ignored(id, row) {
             draft.push(op, Flight::Forgotten, 0);
         }
@@ -161,7 +164,7 @@ impl Engine {
         if let Some(until_ms) = self.pending.rests_until_ms(id) {
             return Ok(Drafted::Blocked(Blocker::Repeats { until_ms }));
         }
-        // The log takes no path of this length, so waiting would not help.
+        // The log takes no path of this length, so waiting would not help. `leave_out` takes the row out of the outbox.
         if self.path_of_row(id)?.is_some_and(|path| path.as_bytes().len() > PATH_BYTES_MAX) {
             self.leave_out(id, LeftOut::TooLong)?;
             return Ok(Drafted::Taken);
@@ -176,11 +179,13 @@ impl Engine {
                 Blocker::Rules
             }));
         }
-        // A directory above may have come under a rule since the row was queued.
+        // A directory above may have come under a rule since the row was queued. The row's work has then ended.
+        // `Blocked` only keeps the rows back that need it.
         if self.settle_ignored(id, row)? {
             return Ok(Drafted::Blocked(Blocker::Rules));
         }
-        // An ignore file above cannot be decoded, and may be meant to cover this new file. It stays on this host.
+        // An ignore file above cannot be decoded, and may be meant to cover this new file. It is left out in the same
+        // way, and stays on this host.
         if self.withholds_new(id, row)? {
             return Ok(Drafted::Taken);
         }
@@ -217,18 +222,22 @@ impl Engine {
     ) -> Result<Option<Drafted>, Fatal> {
         let Some(base) = &row.base else { return Ok(None) };
         // A rename must neither overtake the rules that would ignore it, nor escape the hold that it is in for making
-        // many files ignored. But a rename that an ignore file needs cannot wait for that file's rules.
+        // many files ignored. But a rename that an ignore file needs cannot wait for that file's rules. A held
+        // overwrite may be renamed, since that displaces no content.
         let waits = !draft.is_for_rules && self.waits_for_rules(id, row, &draft.rules)?;
         if waits || self.is_held_rules(id) {
             return Ok(None);
         }
         let Some(to) = self.location_of(row, draft)? else { return Ok(None) };
+        // A place has the name beside the whole path, so twice the path is an upper bound.
         let bytes = to.path.as_bytes().len() * 2;
         if !draft.has_room(bytes) {
             return Ok(Some(Drafted::Full));
         }
         let flown = ProposedRow { id, what: OperationKind::Move, facts: DiskFacts::of(row) };
-        // If the rename makes a backup, the log must know, or another host's edit would be hidden in the backup.
+        // If the rename makes a backup, as of `f` to `f~`, the note has the content that the user saw. The log skips
+        // the rename if the file has another one by now, or another host's edit would be hidden in the backup.
+        // `Flight::Name` leaves the row pending for its content.
         draft.note(self.backup_note(row, base)?);
         draft.push(Op::Move { id: base.id, to }, Flight::Name(flown), bytes);
         Ok(Some(Drafted::Taken))
@@ -249,6 +258,7 @@ impl Engine {
             |name: Name| Location { parent: Parent::Id(parent), path: directory.join(&name), name };
         let home = at(name);
         let to = at(temporary_name(file));
+        // This reserves room for the move back in `go_back` too. Each place has its name beside its path, hence twice.
         let bytes = (home.path.as_bytes().len() + to.path.as_bytes().len()) * 2;
         if !draft.has_room(bytes) {
             return Ok(Drafted::Full);
@@ -258,7 +268,8 @@ impl Engine {
     }
 
     /// Moves a thing that stepped aside back to its former place, before it goes to its own. The log may refuse the
-    /// last step if another node has moved a directory above, and the thing must not keep the temporary name then.
+    /// last step if another node has moved a directory above, and the thing must not keep the temporary name then. If
+    /// the row is blocked after this, the whole ring is taken back, with this move.
     fn go_back(&self, id: LocalId, draft: &mut Draft) {
         if let Some(home) = draft.take_home(id)
             && let Ok(Some(file)) = self.file_of(id)
@@ -312,8 +323,9 @@ impl Engine {
         let Some(at) = self.location_of(renamed.as_ref().unwrap_or(row), draft)? else {
             return Ok(Drafted::Blocked(Blocker::Directory));
         };
-        // If another host has swapped a directory into this name, a new one here is merged into that, or becomes a
-        // conflict copy (`Apart`).
+        // Another host may have renamed a directory to this name, which is not placed here yet. A new directory here
+        // then waits until placing merges it into that one. It becomes a conflict copy (`Apart`) if the two cannot be
+        // merged, or if a blocked change of that one may need it.
         let how = self.new_directory(id, row)?;
         if let NewDirectory::Merged(into) = how {
             return Ok(Drafted::Blocked(Blocker::Merge(into)));
@@ -339,8 +351,10 @@ impl Engine {
             return Ok(Drafted::Full);
         }
         draft.count_version(at.path.clone());
-        // The notes tell the log what only this host knows: that the file is older than the cluster, that it is one of
-        // git's, that it is a late edit of a replaced file, or that a directory was moved in.
+        // The notes tell the log what only this host knows. An undo keeps a file that is older than the cluster
+        // (`note_existing`). The other three concern different things, so one is enough: a file of git is judged by its
+        // meaning in a conflict; a late edit of a replaced file is listed as a conflict; and a directory that was moved
+        // in is told from one that was made here.
         draft.note_existing(self.is_first_file(row));
         draft.note(note.or_else(|| self.late_edit_note(row)).or_else(|| self.moved_in_note(id)));
         let op = if how == NewDirectory::Apart {
@@ -384,6 +398,7 @@ impl Engine {
             let note = self.backup_note(row, &base)?.filter(|_| parts.content == Part::Keep);
             ops.push((note, Op::Move { id: base.id, to: at.clone() }, OperationKind::Move));
         }
+        // The place can be in two operations: the move and the new content.
         let mut bytes = at.path.as_bytes().len() * 2;
         if parts.content == Part::Change {
             let (new, note) = match self.noted_incoming(id, row, &at, draft)? {
@@ -433,7 +448,8 @@ impl Engine {
     }
 
     /// The content of a row for an operation, or why it has to wait. Git's index and its list of tables get a note, by
-    /// which the log tells a real change from a mere refresh in a conflict.
+    /// which the log tells a real change from a mere refresh in a conflict. The row also waits if git has replaced the
+    /// file before the note could be made.
     fn noted_incoming(
         &mut self,
         id: LocalId,
@@ -466,12 +482,14 @@ impl Engine {
                 // The log has only the hash of a large file, so the bytes must be on a majority before it names them.
                 let Some(holders) = self.majority_with(id, *content) else {
                     self.offer(id, row)?;
-                    // A file cannot be offered while a directory above it is in quarantine.
+                    // A file cannot be offered while a directory above it is in quarantine, so there may still be no
+                    // offer to wait for.
                     return Ok(Err(self.content_blocker(id)));
                 };
                 let common = draft.common_holders(holders);
                 if !self.is_majority(&common) {
-                    // One majority must hold all large contents of a change. The next draft takes this one.
+                    // One majority must hold all large contents of a change, since a proposal names only one set of
+                    // holders. The next draft takes this one.
                     return Ok(Err(Blocker::LargeFile(None)));
                 }
                 *draft.holders_mut() = Some(common);

@@ -114,7 +114,8 @@ pub(super) trait Places {
     ) -> Result<Option<LocalId>, Fatal>;
     /// Makes a new thing the next version of the one that is gone from its name.
     fn inherit(&mut self, successor: LocalId, gone: LocalId) -> Result<(), Fatal>;
-    /// Puts a thing into the change. If another one needs its name, its content may follow later.
+    /// Puts a thing into the change. If another one needs its name, the rename may go alone, so that a content that is
+    /// not ready does not hold that one up.
     fn put(&mut self, id: LocalId, dependency: Option<Dependency>) -> Result<Drafted, Fatal>;
     /// Gives a thing a temporary name until it is put into the change.
     fn step_aside(&mut self, id: LocalId) -> Result<Drafted, Fatal>;
@@ -150,7 +151,8 @@ pub(super) fn draft_first(places: &mut impl Places, id: LocalId) -> Result<Draft
     let mut has_ring = false;
     loop {
         let Some(visit) = visits.last_mut() else {
-            // The places of the things that stepped aside are free now.
+            // The places of the things that stepped aside are free now. With `Name`, each leaves its temporary name
+            // even if its content is not ready.
             let Some(id) = aside.pop() else { return Ok(Drafted::Taken) };
             visits.push(Visit { id, dependency: Some(Dependency::Name), looked: None });
             continue;
@@ -194,7 +196,8 @@ pub(super) fn draft_first(places: &mut impl Places, id: LocalId) -> Result<Draft
                 places.take_back();
             }
             return Ok(match drafted {
-                // The reason is that of another thing, so the caller is told which one its thing waits for.
+                // The reason is that of another thing, so the caller is told which one its thing waits for. A hold, or
+                // a wait that names a thing already, is passed on as it is.
                 Drafted::Blocked(blocker) if visited != id => {
                     Drafted::Blocked(blocker.behind(visited))
                 }
@@ -227,7 +230,8 @@ fn need(places: &mut impl Places, visit: &mut Visit) -> Result<Need, Fatal> {
         });
     }
     // The name has to be free, unless the thing has it already. Otherwise the log would make a conflict of one user's
-    // own changes.
+    // own changes. `Stay` below also covers a thing whose change will never be sent, such as an ignored one: no wait
+    // would free its name.
     let moves = was.is_none_or(|was| was.place == Part::Change);
     if moves && let Some(there) = places.at(parent, &name)?.filter(|there| *there != id) {
         match places.planned_change(there)? {
@@ -236,7 +240,7 @@ fn need(places: &mut impl Places, visit: &mut Visit) -> Result<Need, Fatal> {
             // A new thing at the name of a deleted one becomes its next version, because editors save that way. Not so
             // a file or link in place of a directory, which has to be emptied and deleted first. Nor a thing that the
             // log has already (`was`): it has its own identity, and moves. The deletion's blocker does not matter here,
-            // since no deletion is sent.
+            // since no deletion is sent. So a held deletion becomes an overwrite, and is judged by the guard for those.
             PlannedChange::Delete { kind: gone, .. }
                 if was.is_none() && (kind == TreeKind::Directory || gone == TreeKind::Leaf) =>
             {
@@ -292,7 +296,8 @@ fn empty(places: &mut impl Places, visit: &mut Visit) -> Result<Need, Fatal> {
 /// still has `b` below `a`, and would refuse to move `a` below itself.
 fn way_out(places: &mut impl Places, id: LocalId, parent: LocalId) -> Result<Need, Fatal> {
     // The walk goes up from `parent` in the log. It remembers the first directory that moves away, and why one with an
-    // unknown future waits. Both matter only if it meets `id`.
+    // unknown future waits. Both matter only if it meets `id`. One directory that leaves breaks the chain from `id`
+    // down to `parent`, whatever the others do. The need is asked for again afterwards.
     let mut first = None;
     let mut waits = None;
     let mut at = Some(parent);

@@ -46,7 +46,8 @@ impl Engine {
         // The renames that an edited ignore file needs must not wait for its rules.
         draft.is_for_rules = self.rules_edited_in(id).is_some();
         // The renames that put a link's target in place go first, or the link would lead nowhere for a while. If one is
-        // blocked, the link goes on all the same: the target may be waiting for the link's name.
+        // blocked, the link goes on all the same: the target may be waiting for the link's name. As they never hold it
+        // back, they need no exemption by `is_large`.
         for renamed in self.renamed_on_way_of(id)? {
             match draft_first(
                 &mut Drafting { engine: self, draft, top: renamed, is_large: false },
@@ -69,8 +70,8 @@ impl Engine {
         agreed: &Agreed,
     ) -> Result<PlannedChange, Fatal> {
         if agreed.version != base.version {
-            // Another node edited it, so it comes back. It frees no name, and a row that waited for that would never
-            // go.
+            // Another node has made a newer version, so the deletion fails and the file comes back. It frees no name,
+            // and a row that waited for that would never go.
             return Ok(PlannedChange::Stay);
         }
         // It is ignored here, and what happens to an ignored file is not sent.
@@ -78,10 +79,10 @@ impl Engine {
             return Ok(PlannedChange::Stay);
         }
         let kind = kind_of(&base.view.body);
-        // A deletion must pass the mass-deletion check, or be approved, before it is queued. Until then it is still
-        // reported as a deletion, so that a new file at its name can become the next version instead. `is_held` says
-        // that it awaits a person's approval, and `is_weighing` that it awaits that check. Once queued, it waits only
-        // for large files: earlier ones, or one that takes over its name.
+        // A deletion must pass the mass-deletion check, or be approved, before it is queued. While it is weighed or
+        // held, it is still reported as a deletion, so that a new file at its name can become the next version instead.
+        // `is_held` says that it awaits a person's approval, and `is_weighing` that it awaits that check. Once queued,
+        // it waits only for large files: earlier ones, or one that takes over its name.
         let blocker = if self.pending.is_held(id) {
             Some(Blocker::HeldDeletion)
         } else if self.pending.is_weighing(id) {
@@ -89,7 +90,8 @@ impl Engine {
         } else if self.pending.is_queued(id) {
             if is_large { None } else { self.wait_for_offer(id)? }
         } else {
-            // Its deletion has not come to that check yet. Settling the row starts it.
+            // Its deletion has not come to that check yet. Settling the row starts it. Until then even a new file at
+            // its name waits.
             self.settle(id)?;
             return Ok(PlannedChange::Waits(Blocker::Unsettled));
         };
@@ -178,12 +180,15 @@ impl Places for Drafting<'_> {
             Some(base) => engine.agreed(base.id)?,
             None => None,
         };
-        // The rule `order=strict` also applies to a row that is only drafted because another one needs it.
+        // The rule `order=strict` also applies to a row that is only drafted because another one needs it. The row must
+        // not wait for `top`, nor for a large file that needs it or `top`, or the wait would be circular. `needs`
+        // caches who needs whom.
         if !is_large && let Some(blocker) = engine.wait_strictly(id, *top, &mut draft.needs)? {
             return Ok(PlannedChange::Waits(blocker));
         }
-        // In this very draft it took over a deleted file of a service. Such a file has to go together with the
-        // service's databases, and only the next draft can arrange that.
+        // In this very draft it became the next version of a deleted file of a service (`inherit`). Such a file has to
+        // go together with the service's databases. Their order was decided when the draft began, so only the next one
+        // can arrange that.
         if engine.writers.awaits_next_draft(id) {
             return Ok(PlannedChange::Waits(Blocker::Commits));
         }
@@ -281,6 +286,7 @@ impl Places for Drafting<'_> {
         Ok(None)
     }
 
+    /// Makes a new thing the next version of the deleted one at its name.
     fn inherit(&mut self, successor: LocalId, gone: LocalId) -> Result<(), Fatal> {
         self.engine.inherit(successor, gone)
     }
@@ -289,10 +295,13 @@ impl Places for Drafting<'_> {
         self.engine.draft_row(id, dependency, self.draft)
     }
 
+    /// Gives a thing a temporary name, to break a *ring* of renames such as a swap.
     fn step_aside(&mut self, id: LocalId) -> Result<Drafted, Fatal> {
         self.engine.draft_aside(id, self.draft)
     }
 
+    /// Undoes all since the last `ring_is_closed`, from the first step aside on. Without that call after a complete
+    /// ring, a later one that fails would undo it too.
     fn take_back(&mut self) {
         self.draft.take_back();
     }

@@ -90,7 +90,8 @@ impl Engine {
     ) -> Result<(), Fatal> {
         for (op, outcome) in change.ops.iter().zip(outcomes) {
             // An edit counts whether it won or lost a conflict. A creation counts only if it met another host's file at
-            // that name, since it is then a write to the same path.
+            // that name, since it is then a write to the same path. `History` is a loss below `.git`, where no copy is
+            // made. Creations with it are left out; git's files get no notice anyway.
             if let (Op::Replace { new, .. }, _) | (Op::Create { new, .. }, Outcome::Conflict { .. }) =
                 (op, outcome)
                 && let Body::File { size, .. } = new.body

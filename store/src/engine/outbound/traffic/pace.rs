@@ -1,10 +1,11 @@
 //! Limits the rate at which one file may change.
 //!
 //! Two programs on two hosts that rewrite a file whenever it arrives would do so for ever, as fast as the log permits.
-//! So each path has a budget for new files and for versions that follow one of another node. The first versions in a
-//! row are free. After that one version goes in each interval, the newest at that time. A node that goes on writing
-//! after its own version is not limited. The budget of an idle path recovers at the same rate, so a user who saves by
-//! hand never waits. Each node applies this limit before it proposes; it does not affect how entries are applied.
+//! So each path has a budget for new files and for versions that follow one of another node. (New files count because
+//! such a program may delete the file and create it again.) The first versions in a row are free. After that one
+//! version goes in each interval, the newest at that time. A node that goes on writing after its own version is not
+//! limited. The budget of an idle path recovers at the same rate, so a user who saves by hand never waits. Each node
+//! applies this limit before it proposes; it does not affect how entries are applied.
 
 use foldhash::HashMap;
 use pickbox_types::name::RelPath;

@@ -60,17 +60,24 @@ impl Engine {
         self.refresh_rules()?;
         let mut edited = BTreeSet::new();
         for touch in touched.iter().filter(|touch| former.contains_key(&touch.id)) {
-            // Only an edit releases files. A deletion or a restore of the ignore file does not.
+            // Only an edit releases files. A deletion or a restore of the ignore file does not. A restore is known by
+            // an older time, by contents that the history has, or by the author's note that the file was deleted and
+            // made again.
             if self.is_edit_of_rules(change, touch)? {
                 edited.insert(touch.id);
             }
         }
         if former.values().any(|old| old.rules.text().is_none()) {
-            // Rules whose bytes had not arrived were replaced. Everything below them was passed over meanwhile.
+            // Rules whose bytes had not arrived were replaced. Everything below them was passed over meanwhile. So
+            // `wait` must not succeed before those files are placed, and a host that is joining has to walk its folder
+            // again.
             self.unknown_rules_end();
         }
+        // This ends the pins that an edit releases, and pins the files that lose their line otherwise. It searches this
+        // disk, so it needs the former rules by the paths here.
         self.rule_files_changed(former, &before.here, &edited)?;
-        // A new line may make pins needless. And the search after a loss of the pins waits until all rules are known.
+        // A new line may make pins needless. And if this host has lost its stored pins, it searches the folder for old
+        // files that may have had one. That waits until all rules are known, which may be now.
         self.check_pins_soon();
         self.search_after_pin_loss()?;
         for (dir, rule_change) in review {
@@ -82,12 +89,15 @@ impl Engine {
     }
 
     /// Takes in the new state of one ignore file. Returns the directories to review, with what may have changed there.
+    /// Each review ends the work for files that are ignored now. Unless the change only `Adds`, it also compares and
+    /// walks all that is below, to find the files that were passed over.
     fn rule_file_touched(
         &mut self,
         change: &Change,
         touch: &Touched,
     ) -> Result<Vec<(FileId, RuleChange)>, Fatal> {
         let former = self.sightings.ignoring.files.get(&touch.id).cloned();
+        // `take_rules` does nothing for a directory or symlink with that name, so any former rules of the record stay.
         match touch.after.as_ref().filter(|after| is_ignore_file(&after.name)) {
             Some(after) => {
                 let op = change.ops.get(touch.op);
@@ -97,6 +107,7 @@ impl Engine {
             None => drop(self.sightings.ignoring.files.remove(&touch.id)),
         }
         self.sightings.ignoring.stale = true;
+        // A start takes the rules from the index and does not search the records, so it would have the former ones.
         self.store_rules()?;
         let were_unknown = former.as_ref().is_some_and(|old| old.rules.text().is_none());
 

@@ -1,4 +1,5 @@
-//! Copies ignored files and small ignored directories within the folder, with their owners, rights and times.
+//! Copies ignored files and small ignored directories within the folder, with their owners and rights. Files keep their
+//! times too.
 //!
 //! This gives a directory the ignored files of the one that it replaces, such as a site's `.env` after a deployment.
 //! Each entry is made in staging and then renamed, so no program sees a half-written file or wrong permissions.
@@ -79,7 +80,8 @@ struct Original {
 }
 
 /// Copies entries of one directory to the same names in another. Nothing is overwritten. All are checked first, and
-/// nothing is copied unless all are small and without a writer: a database must not come without its side files.
+/// nothing is copied unless all are small and without a writer: a database must not come without its side files. If a
+/// copy fails after that check, the earlier ones stay, and the caller reports the failure in `status`.
 pub(super) fn copy(
     names: Vec<Name>,
     from: &Dir,
@@ -146,6 +148,8 @@ fn copy_entry(original: &Original, from: &Dir, to: &Dir, staging: &Dir) -> Resul
         // The next copy needs the same name in staging.
         let _ = if is_directory { staging.rmdir(&staged) } else { staging.unlink(&staged) };
     }
+    // A directory is filled in its place, when it has its final mode. So its time changes, and only root can copy a
+    // read-only one.
     let Some(made) = placed? else { return Ok(()) };
     let below = from.open_dir(&original.name)?;
     original.entries.iter().try_for_each(|entry| copy_entry(entry, &below, &made, staging))
@@ -176,6 +180,7 @@ fn stage(
     }
     let properties = Properties { mode: stat.masked_mode(), mtime: stat.mtime, ..Properties::OURS };
     staging.set_properties_ours(staged, properties.clone())?;
+    // This passes on the owner, the group, the access lists and the extended attributes. `NONE` excepts none of them.
     staging.inherit(staged, &properties, from, name, stat, Xattrs::NONE)?;
     // A daemon that is not root may have been unable to pass on the owner or the group.
     let rights = |stat: &Stat| (stat.ids(), stat.masked_mode());

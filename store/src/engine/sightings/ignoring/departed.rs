@@ -13,9 +13,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::engine::sightings::ignoring::pins::DirectoryKey;
 
-/// The most directories that have left their paths and are not found yet.
+/// The most directories that have left their paths and are not found yet. Deleted ones never are, so the memory needs a
+/// bound. Beyond it, the one with the lowest inode number is forgotten, and gets no pins if it turns up.
 const DEPARTED_MAX: usize = 16_384;
-/// The most recent moves that are remembered, and for how long once the first scan is complete.
+/// The most recent moves that are remembered, and for how long once the first scan is complete. Only a subdirectory
+/// that left between a move and its search needs them, and the watcher reports that soon.
 const RECENT_MAX: usize = 256;
 const RECENT_MS: u64 = 5_000;
 /// The most former paths by which one directory is judged.
@@ -48,7 +50,8 @@ struct StoredPath {
 
 impl From<FormerPath> for StoredPath {
     fn from(FormerPath { path, rules, .. }: FormerPath) -> Self {
-        // Only ignore files above or inside the directory can match its entries.
+        // Only ignore files above or inside the directory can match its entries. One that is still being fetched has no
+        // text, and would give no pin before a restart either.
         let related = rules.files().filter(|(at, _)| at.is_within(&path) || path.is_within(at));
         let texts =
             related.filter_map(|(at, rules)| Some((at.clone(), rules.text()?.to_vec()))).collect();
@@ -73,13 +76,15 @@ pub(super) struct Departures {
     recent: VecDeque<(DirectoryKey, FormerPath, RelPath, u64)>,
     /// How many moves there have been.
     moves: u64,
-    /// The directory that the former run moved last, before it could search it.
+    /// The directory that the former run was moving when it was killed, with its former path. It was not searched.
+    /// There is at most one, since each move is searched before the next begins.
     pub(super) interrupted: Option<(DirectoryKey, RelPath)>,
 }
 
 impl Departures {
     /// Forgets the former rules, because they were changed deliberately. They would keep back files that the edit
-    /// releases.
+    /// releases. This is not limited to the edited file: any directory that has left its path and is not found yet gets
+    /// no pins afterwards.
     pub(super) fn clear(&mut self) {
         self.departed.clear();
         self.recent.clear();

@@ -33,8 +33,9 @@ use crate::engine::sightings::ignoring::pins::{DirectoryKey, Home, Pin};
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
-/// Who gave a directory its new path. With `follow=all`, ignored entries are copied to their home after a move by a
-/// user of this host, who may go back to the old directory. After a move by the log they are moved there.
+/// Who gave a directory its new path. The rule `follow` says which ignored entries a directory gets that takes the
+/// former path: none, copies of regular files, or all. With `follow=all`, they are copied after a move by a user of
+/// this host, who may go back to the old directory. After a move by the log they are moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) enum MovedBy {
     /// A user of this host.
@@ -135,6 +136,7 @@ impl Engine {
         id: LocalId,
         new: Option<&Placed>,
     ) -> Result<Option<MovedBy>, Fatal> {
+        // Without any ignore file, pin or gap, nothing is ignored that a move could release.
         if self.sightings.ignoring.is_empty() || !self.protects_ignored() {
             return Ok(None);
         }
@@ -156,8 +158,8 @@ impl Engine {
             && self.tables()?.is_nameless(id)?
             && let Some(path) = self.path_of_row(id)?
         {
-            // Another directory had taken its name, and now it is back. The noted departure must go, or its old rules
-            // would judge the directory at its next move.
+            // Another directory had taken its name (the row was *nameless*), and now it is back. The noted departure
+            // must go, or its old rules would judge the directory at its next move.
             self.sightings.ignoring.departures.returned(*key, &path);
         }
         // It may lie in a gap of an earlier search, which will not find it there any more.
@@ -173,6 +175,8 @@ impl Engine {
         if let Some(other) = deprived
             && let Some(key) = self.key_of(other)?.filter(is_distinct)
         {
+            // Moves are numbered. From this one on, those at that path are the successor's. Judged by them, this
+            // directory would get pins for files that no rule ever matched.
             let next_move = self.sightings.ignoring.departures.next_move();
             self.note_departure(other, key, Some(next_move))?;
         }
@@ -251,15 +255,19 @@ impl Engine {
         let is_as_before =
             to.as_ref() == Some(&former.path) && former.rules == self.sightings.ignoring.here;
         // With the same path and rules, no file has lost its line. And a directory that was ignored as a whole is new
-        // to the cluster when it is moved out of its rule, with all that it holds.
+        // to the cluster when it is moved out of its rule, with all that it holds, as after `mv build site`. Its line
+        // covered every entry, so pins would leave it empty on the other hosts. `by` also holds below rules that are
+        // still being fetched, which have no line to pin by.
         if is_as_before || former.rules.by(&former.path, true).is_some() {
             return Ok(());
         }
         let departures = &mut self.sightings.ignoring.departures;
-        // The first scan may take any time to find the subdirectories that have moved.
+        // Recent moves are remembered for a few seconds, for subdirectories that left before the search. The first scan
+        // may take any time to find those, so none is forgotten until it ends.
         if has_scanned {
             departures.expire(now_ms);
         }
+        // Its last path, and those that it had before recent moves of the directories above it.
         let mut from = departures.paths_before(key, former.clone());
         // The same holds for an earlier path at which it was ignored as a whole: by that, every entry would get a pin.
         from.retain(|former| former.rules.by(&former.path, true).is_none());
@@ -280,6 +288,7 @@ impl Engine {
         };
         let rest = self.search(id, whole)?;
         self.sightings.ignoring.gaps.keep(rest);
+        // The check searches the gaps again, hands entries over to a directory at the home, and ends needless pins.
         self.check_pins_soon();
         Ok(())
     }
@@ -294,6 +303,8 @@ impl Engine {
         let by = rest.by;
         let now_ms = self.clock.now_ms;
         rest.seen_ms = now_ms;
+        // If the directory cannot be opened, the gaps remain, and each entry that the watcher reports in them is judged
+        // then. Every search has a former path, so that test is only defensive.
         let (Ok(top), Some(former)) = (self.dir(id), rest.from.first().cloned()) else {
             return Ok(rest);
         };
@@ -317,8 +328,9 @@ impl Engine {
         // The caller compares the gaps with the former ones, to see if they must be stored.
         search.rest.gaps.sort_unstable();
         // Only a move makes a home. A directory that has just lost its ignore file is still at its path. That loss is
-        // always passed as `MovedBy::User`, so `Log` means a real move. The search after a loss of the pins makes no
-        // home, since it only suspects that its entries were ignored.
+        // always passed as `MovedBy::User`, so `Log` means a real move, even if the directory is back at its path by
+        // now. Its home gives nothing away while it is there. The search after a loss of the pins makes no home, since
+        // it only suspects that its entries were ignored.
         let has_moved = by == MovedBy::Log || search.to.as_ref() != Some(&former.path);
         if has_moved && search.rest.pinning != Pinning::Unvouched {
             // Entries with the rule `ignored=disposable` follow into no new directory.
@@ -347,6 +359,7 @@ impl Engine {
         below: RelPath,
     ) -> Result<Option<Searched>, Fatal> {
         let stat = search.or_gap(&below, dir.stat_self());
+        // A failed `stat` has just made it a gap. Only something that is no directory has no key.
         let Some(key) = stat.as_ref().and_then(DirectoryKey::of) else { return Ok(None) };
         Ok(Some(Searched { key, row: self.row_of_directory(key)?, below }))
     }
@@ -409,13 +422,15 @@ impl Engine {
             return path.map_or(Ok(false), |path| self.pin_unvouched(at, name, path, kind));
         }
         let own_row = at.row.map_or(Ok(None), |row| self.row_at(row, name))?.map(|(_, row)| row);
-        // Whether an ignore file that cannot be decoded would withhold it. That is so only for files that the log never had.
+        // Whether an ignore file that cannot be decoded would withhold it. That is so only for files that the log never
+        // had. Directories may hold replicated files, and an ignore file may be the repair, so neither is withheld.
         let is_new = own_row.as_ref().map_or(!is_directory && !is_ignore_file(name), is_new_file);
         // By how many of the directory's former paths the entry is judged, the last one first.
         let path_count = match own_row {
-            // It has not left the tree yet. With a pin it would stay there as a record that this host never changes. At
-            // earlier levels an ignored record never leaves the tree, so the file needs a pin like any other to keep
-            // its local contents private.
+            // A line matched it, but its record has not left the tree yet. So it is simply replicated again, with any
+            // edit made meanwhile. With a pin it would stay there as a record that this host never changes. At earlier
+            // levels an ignored record never leaves the tree, so the file needs a pin like any other to keep its local
+            // contents private.
             Some(row) if self.untracks() && self.is_logged(&row)? => 0,
             // A file with a row may have been created since an earlier move. The rules for those earlier paths never
             // applied to it, and would keep back an ordinary file.
@@ -437,6 +452,8 @@ impl Engine {
             Some((former.rules.certainly_by(&origin, is_directory).or_else(undecodable)?, origin))
         });
         let unignore = path.as_ref().map(|path| self.unignoring(path, is_directory));
+        // In quarantine it has no path for the rule `unignore` to match. The default, `Edit`, pins it after a move. If
+        // its later path has `unignore=always`, the next check of the pins releases it.
         let mut is_covered = search.rest.pinning.covers(unignore.unwrap_or_default());
         // A pin at a path that the log has would cut this host off from a replicated file.
         if let (Pinning::Unlogged, Some(path), Some(_)) = (search.rest.pinning, &path, &ignored) {
@@ -454,7 +471,8 @@ impl Engine {
             self.sightings.ignoring.pins.insert(at.key, name.clone(), pin);
             self.sightings.ignoring.stale = true;
         }
-        // In a directory that is released, a rule may keep single entries.
+        // If both are false, the entry is released. The search then enters it if it is a directory, because
+        // `unignore=never` may still keep single entries in it.
         Ok(is_covered || has_line)
     }
 
@@ -485,6 +503,8 @@ impl Engine {
         kind: Kind,
     ) -> Result<bool, Fatal> {
         let suspicion = self.suspicion_of(at.row, &path, kind)?;
+        // `Withheld` is an entry from before the loss that no line ignores and that the cluster does not know.
+        // `Ignored` needs no pin, as when a line covers it.
         if suspicion == Suspicion::Withheld {
             let since = self.index.position().index;
             let pin = Pin::new(path, kind == Kind::Directory, RuleRef::lost(), since);
@@ -524,8 +544,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Searches the directory that the former run moved last. Its own ignore files moved with it, and the others are
-    /// where they were.
+    /// Searches the directory that the former run moved just before it was killed. Otherwise its ignored files would
+    /// have no pins, and be sent.
     pub(super) fn finish_interrupted_move(&mut self) -> Result<(), Fatal> {
         let Some((key, path)) = self.sightings.ignoring.departures.interrupted.take() else {
             return Ok(());
@@ -535,8 +555,11 @@ impl Engine {
             return Ok(());
         }
         self.refresh_rules()?;
+        // The rules of that time are not stored, but the present ones do. The ignore files above the former path are
+        // still there. Those inside the directory have moved with it, so their files have lost no line.
         let rules = self.sightings.ignoring.here.clone();
         self.sightings.ignoring.departures.depart(key, FormerPath::new(path, rules));
+        // The journal has intents only for the engine's own moves.
         self.directory_has_path(id, MovedBy::Log)?;
         self.save_pins();
         Ok(())

@@ -28,13 +28,17 @@ impl Engine {
             self.sightings.ignoring.edited.remove(&id);
             return;
         }
-        // A deleted ignore file is back and equals the log's, so the deletion is forgotten. If it came back with other
-        // contents, the note stays: that version must not count as an edit, which would release files. A row that is
-        // *missing* still has its `seen`, although its file has left the name and may not come back.
+        // `deleted` has the ignore files that were deleted here while the log still has them. If one is back and equals
+        // the log's, that is forgotten. If it is back with other contents, it stays noted, so that the new version is
+        // not sent as an edit. An edit is a decision about the rules, and releases the files whose lines it removes. A
+        // deletion is often a side effect, as of `git checkout`, and must release nothing. A row that is *missing*
+        // still has its `seen`, although its file has left the name and may not come back.
         if row.seen.is_some() && !is_ahead && !self.pending.is_missing(id) {
             self.sightings.ignoring.deleted.remove(&id);
         }
-        // An ignore file over the limit is never proposed, so nothing may wait for it.
+        // An ignore file over the limit is never proposed, so a wait for it would not end. The former rules stay in
+        // force, and files that only its new lines cover are sent. A deleted one (no `seen`) brings no line to wait
+        // for.
         let is_small = row.seen.as_ref().is_some_and(|seen| seen.stat.size <= IGNORE_BYTES_MAX);
         if is_ahead && is_small {
             let rules = row.content().and_then(|content| self.read_rules(id, row, content));
@@ -81,7 +85,8 @@ impl Engine {
                 files.insert(path, rules);
             }
         }
-        // An outdated ignore file that could not be read may be all that protects a file, so its whole directory waits.
+        // After a rejoin or a power outage, the disk may have an older ignore file than the log. The files that only
+        // its lines cover need pins. While it cannot be read, they are not known, so its whole directory waits.
         for id in &self.sightings.ignoring.unread {
             if let Some(path) = self.path_of_row(*id)? {
                 files.insert(path, Arc::new(Rules::unknown()));
@@ -129,8 +134,10 @@ impl Engine {
         if to_come.is_empty() || is_ignore_file(&row.name) {
             return Ok(false);
         }
+        // A row in quarantine has no path for a rule to match.
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };
-        // An ignore file that cannot be decoded will withhold all new files below it.
+        // An ignore file that cannot be decoded will withhold all new files below it. Those that the cluster has are no
+        // secrets, and go on being replicated.
         Ok(to_come.by(&path, is_directory(row)).is_some()
             || (is_new_file(row) && to_come.undecodable_above(&path).is_some()))
     }

@@ -30,6 +30,8 @@ impl Engine {
     ) -> Result<Option<Exemption>, Fatal> {
         let ignoring = &self.sightings.ignoring;
         let Some(here) = self.path_of_row(id)? else { return Ok(None) };
+        // There is no ignore file and no *pin*, which keeps a name ignored on this host after it has lost its rule.
+        // This does not depend on the rules by path, so it holds even if those are stale.
         if ignoring.is_empty() {
             return Ok(None);
         }
@@ -43,6 +45,7 @@ impl Engine {
             return Ok(Some(Exemption::Ignored(here)));
         }
         // A rule may match the path on this disk or the path in the log. The two differ while a rename is under way.
+        // `pinned` has the rules and pins by either kind of path.
         let mut sides = vec![(&*ignoring.pinned.here, here, is_directory(row))];
         if let Some(base) = &row.base
             && let Some((path, record)) =

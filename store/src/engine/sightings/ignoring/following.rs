@@ -106,6 +106,7 @@ impl Engine {
                 && touch.after.as_ref().is_some_and(|after| after.body == Body::Directory)
             {
                 self.sightings.ignoring.arrivals.note_file(touch.id);
+                // If this host has sent the note, its row needs it no more.
                 if let Ok(Some(id)) = self.row_of(touch.id) {
                     self.sightings.ignoring.arrivals.forget(id);
                 }
@@ -114,7 +115,8 @@ impl Engine {
     }
 
     /// Whether the log's directory got its name by a rename: a later entry than its first gave it the name, or it was
-    /// created with the note.
+    /// created with the note. Notes are kept only in memory. If a restart loses one before the files have followed,
+    /// they stay behind, and `status` names them.
     fn came_by_rename(&self, directory: LocalId) -> Result<bool, Fatal> {
         let Some(file) = self.file_of(directory)? else { return Ok(false) };
         let is_renamed = self.index.record(file)?.is_some_and(|record| record.named != file.index);
@@ -149,6 +151,7 @@ impl Engine {
                 .policy(stray.path.as_bytes(), stray.stat.kind == Kind::Directory);
             let why = match policy.follow {
                 Following::All => {
+                    // A trail from before the rule was set would still be shown in `status`.
                     self.sightings.ignoring.trails.remove(&stray.key);
                     all.push(entry.clone());
                     continue;
@@ -166,7 +169,8 @@ impl Engine {
                     continue;
                 }
             };
-            // It stays in the home, so it can still follow if the rule changes or SQLite closes it in time.
+            // It stays in the home, so it can still follow if the rule changes or SQLite closes it before the home
+            // ends, ten minutes after the move.
             let trail = Trail::Left(stray.path, why.text().to_owned());
             self.sightings.ignoring.trails.insert(stray.key, trail);
         }
@@ -195,6 +199,7 @@ impl Engine {
         }
         let stat = self.look(directory, &name).known().map_err(WaitReason::Blocked)?;
         let path = joined(&home.path, entry);
+        // A row has no key if its directory is gone or was replaced by a file, and the entry went with it.
         Ok(self.key_of(directory)?.zip(stat).map(|(key, stat)| Stray {
             key: (key, name),
             directory,
@@ -224,6 +229,8 @@ impl Engine {
         target_row: LocalId,
         entry: &RelPath,
     ) -> Placing<()> {
+        // Otherwise the entry is gone or no longer ignored, so there is nothing to copy. A subdirectory that the target
+        // lacks is made, and one that is yet to be placed gives a wait.
         let Prospect::Ready(way) = self.find_entry(source_row, target_row, entry)? else {
             return Ok(());
         };
@@ -236,7 +243,8 @@ impl Engine {
         if target.look(name).known().map_err(WaitReason::Blocked)?.is_some()
             || self.is_coming(*to, name)?
         {
-            // After a rollback the original is in use again, and its copy is the spare one.
+            // After a rollback the original is in use again, and its copy is the spare one. `roll_back` does nothing
+            // unless the target's file was once copied.
             if let Some(key) = self.key_of(*to)? {
                 let original = (key, name.clone());
                 let copy = stray.key.clone();
@@ -250,6 +258,8 @@ impl Engine {
             if hash_of(&source, name).is_some_and(|hash| Some(hash) == hash_of(&target, name)) {
                 self.sightings.ignoring.trails.insert(stray.key.clone(), copied);
             }
+            // No name has left, so no pin ends. This only tries again to remove a source that the log has deleted, and
+            // that stays for its ignored files.
             return Ok(self.ignored_left(*from, &BTreeSet::new())?);
         }
         // The new directory may have no rule for the file. It must be ignored there before it exists, or it would be sent.
@@ -270,6 +280,7 @@ impl Engine {
                 Ok(()) if is_durable() => copied,
                 // The copy exists, but a power outage could still take it. Without a trail, the original is never deleted.
                 Ok(()) => return Ok(()),
+                // It is not tried again. The original stays, and `status` tells the user why.
                 Err(why) => Trail::Left(stray.path.clone(), why.to_string()),
             };
         if matches!(trail, Trail::Copied(..)) && self.may_log() {
@@ -315,7 +326,9 @@ impl Engine {
     }
 
     /// Whether an ignored file of a deleted directory was copied into its successor, and has not changed since. Only
-    /// then may it be deleted: a later write would be lost, since no history has an ignored file.
+    /// then may it be deleted: a later write would be lost, since no history has an ignored file. `CopiedByRule`, the
+    /// trail of `follow=all`, does not count: it may be of a directory or a database, whose changes one stamp cannot
+    /// show.
     pub(super) fn is_superseded(&self, key: &EntryKey, stat: &Stat) -> bool {
         matches!(self.sightings.ignoring.trails.get(key), Some(Trail::Copied(_, stamp)) if *stamp == Stamp::of(stat))
     }

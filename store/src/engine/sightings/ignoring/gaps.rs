@@ -28,12 +28,17 @@ pub(super) struct Unsearched {
     pub(super) top: DirectoryKey,
     /// The paths that it had, the last one first.
     pub(super) from: Vec<FormerPath>,
+    /// Whether a user of this host moved it, or the engine for the log. With `follow=all`, that decides whether its
+    /// ignored entries are copied or moved to a directory that takes its path.
     pub(super) by: MovedBy,
-    /// Which of the files that have lost their line get a pin.
+    /// Which of the files that have lost their line get a pin: all after a move, and fewer after an edit of the rules.
+    /// `Unvouched` is the search of the whole folder after the stored pins were lost. It pins each old entry that the
+    /// log never had.
     pub(super) pinning: Pinning,
     /// The directories to search, by their paths below it.
     pub(super) gaps: Vec<RelPath>,
-    /// When it last had a row, in milliseconds of this run.
+    /// When `search` last found it with a row, in milliseconds of this run. After a start it is zero, so the time for
+    /// the directory to come back begins anew.
     #[serde(skip)]
     pub(super) seen_ms: u64,
 }
@@ -87,8 +92,8 @@ impl Gaps {
 }
 
 impl Engine {
-    /// Reads the gaps at a start. If their file is damaged, any file may have lain in one, which is as bad as a loss of
-    /// the pins.
+    /// Reads the gaps at a start. A missing file means that there are none. If it is damaged or unreadable, any file
+    /// may have lain in one, which is as bad as a loss of the pins.
     pub(super) fn load_gaps(&mut self) -> Result<(), Fatal> {
         let Ok(Some(all)) = state_file::load(&self.disk.state.dir()?, GAPS_FILE) else {
             log::error!("event=pins_damaged file={GAPS_FILE}");
@@ -98,7 +103,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Writes the gaps if they changed. A failure is repeated by the next call.
+    /// Writes the gaps if they changed. A failure is repeated by the next call. The rows do not wait for that, so until
+    /// then the gaps hold only while this run lasts.
     pub(super) fn save_gaps(&mut self) {
         let gaps = &self.sightings.ignoring.gaps;
         if !gaps.is_unsaved {
@@ -122,6 +128,8 @@ impl Engine {
         if all.is_empty() {
             return Ok(parts);
         }
+        // A row whose directory is gone or was replaced by a file has no key. Pins are stored by that key, so none
+        // could be made.
         let Some(key) = self.key_of(directory)? else { return Ok(parts) };
         let mut at = directory;
         let mut below = RelPath::root();

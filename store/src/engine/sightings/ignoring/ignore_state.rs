@@ -11,8 +11,9 @@ pub(super) enum IgnoreState {
     /// It is compared and replicated.
     Replicated,
     /// It is ignored, and the log still has it. The row stays as it is, and is neither proposed nor placed. If the rule
-    /// goes, its base tells which side has changed. Before level 9, where ignored files do not leave the log's tree,
-    /// this is also the state if the log has deleted it.
+    /// goes, its base tells which side has changed. This is also the state if the log has deleted it before level 9.
+    /// (The *level* says which features all nodes have. Below 9, ignored files do not leave the log's tree.) That
+    /// deletion was a user's, and without the row the file would be sent again as a new one when the rule goes.
     Dormant,
     /// It is ignored, and not in the log. The row is dropped, and the file stays on this disk.
     Untracked,

@@ -108,6 +108,8 @@ impl Engine {
                 self.outbound.data.remove(id);
                 self.cancel_offer(id);
                 if let Some(base) = &row.base {
+                    // *Suspects* are files that a power outage may have damaged. An ignored one is never read and
+                    // judged, and while any is left, no row counts as settled.
                     self.lifecycle.suspects.remove(&base.id);
                     // If both the disk and the log have lost the file, the row has nothing left to remember.
                     let is_over = row.seen.is_none() && self.index.record(base.id)?.is_none();
@@ -134,7 +136,7 @@ impl Engine {
             return Ok(self.ignored_here(path, is_dir)?.is_some());
         }
         // The rest is about a name that is gone. The work files of package managers are ignored without any ignore
-        // file.
+        // file, which `ignored_here` has covered above. The kind is not known any more, so it is taken for a file.
         if self.is_work_file(path, false)? {
             return Ok(true);
         }
@@ -153,6 +155,7 @@ impl Engine {
     pub(in crate::engine) fn saw_ignored(&mut self, path: &RelPath) -> Result<(), Fatal> {
         let Some((directory, name)) = path.split() else { return Ok(()) };
         let Some(parent) = self.resolve_local(&directory)? else { return Ok(()) };
+        // `status` may list problems at or below this path. The watcher does not look there again, so they end here.
         self.review_left_out(parent, &name, path)?;
         // The sighting may be of the removal of the last ignored file in a kept directory.
         self.try_kept(parent)?;
@@ -164,7 +167,8 @@ impl Engine {
         if self.ignore_state(id, &row)? != IgnoreState::Replicated {
             return self.settle(id);
         }
-        // No look will tell more about it. The log has it at a path that is not ignored, where it is placed.
+        // No look will tell more about it. The log has it at a path that is not ignored, where it is placed. If a look
+        // was pending, the placing may have waited for it, so it is queued again.
         if let Some(base) = row.base
             && self.pending.end_look(id)
         {
@@ -196,7 +200,8 @@ impl Engine {
         // A user may remove it at any moment.
         let Found::Present(names) = below.names() else { return Ok(false) };
         // Without rules, an empty directory has nothing to be kept for. One with entries is examined even then, since
-        // the work files of package managers are ignored without a rule.
+        // the work files of package managers are ignored without a rule. With rules, an empty one passes. The removal
+        // asks only after `rmdir` has found entries, and the sighting of their deletion makes it try again.
         if names.is_empty() && self.sightings.ignoring.is_empty() {
             return Ok(false);
         }
@@ -319,7 +324,8 @@ impl Engine {
         match (record, row) {
             // An ignored record is not placed.
             (Some(record), None) if is_hidden => {
-                // The log may have the only other copy of its bytes, so they go into the history.
+                // `incoming` has the bytes of a small file, which came inside the entry. They would be dropped, and the
+                // log may have the only other copy, so they go into the history. A large file is not fetched for this.
                 if let Body::File { content, .. } = record.body
                     && let Some(data) = self.inbound.incoming.take(id, content)
                 {
@@ -367,6 +373,7 @@ impl Engine {
     /// Follows the log, which moved a file to an ignored path: the file is moved there if possible, and put into
     /// history otherwise. One that was edited here stays, as a new file.
     fn hide(&mut self, local: LocalId, mut row: Placed, record: &Record) -> Placing<()> {
+        // `decided` waits while the file is unread or has an unsent change.
         let Some(actual) = self.decided(local, &row)? else {
             // The file is gone from this disk, so there is nothing to move.
             self.set_row(local, None)?;
@@ -375,7 +382,8 @@ impl Engine {
         let agreed = self.agreed_of(record);
         match reconcile(Some(&agreed), row.base.as_ref(), Some(&actual)) {
             Decision::Place(parts) if parts.place == Part::Change => {}
-            // Only a move is followed. Other changes of an ignored record are not placed.
+            // Only a move is followed. Other changes of an ignored record are not placed. Its own place is the same if
+            // a directory above it has moved, which takes it along.
             Decision::Place(_) => return Ok(()),
             _ => {
                 self.settle(local)?;
@@ -391,13 +399,14 @@ impl Engine {
             && self.is_directory(parent)?
         {
             let moved = or_waits(self.relocate(local, record))?;
-            // A directory with entries cannot go to the history, so it waits for what is in its way.
+            // A directory does not go to the history, so it waits for what is in its way, even if it is empty.
             if moved.is_ok() || actual.body == Body::Directory {
                 return Ok(moved?);
             }
         }
         // It cannot be moved. Only content that the log has may leave the folder. Any other is an edit that only this
-        // host has, so it stays as a new file.
+        // host has, so it stays as a new file. A directory gets here only while its new parent is not on this disk, and
+        // `take_away` removes none that has entries.
         if row.base.as_ref().is_some_and(|base| base.view.body == actual.body) {
             return self.take_away(local);
         }

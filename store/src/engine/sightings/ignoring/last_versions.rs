@@ -62,6 +62,8 @@ impl Copying {
 impl Engine {
     /// Queues the file of a row to be copied, if it turns out to have this content. An empty file has no bytes to keep.
     pub(super) fn keep_last_version(&mut self, row: &Placed, content: ContentId, size: u64) {
+        // The copy is opened by path, which a file in quarantine lacks. The queue is not stored and does not follow
+        // renames. Either only costs this node's copy of the version.
         if let Ok(Some(directory)) = self.path_of_row(row.parent)
             && size > 0
         {

@@ -116,6 +116,8 @@ impl Engine {
         self.sightings.ignoring.loss =
             self.meta(LOSS_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
         if self.sightings.ignoring.loss.is_some() {
+            // The whole folder is one gap. `search` needs some former path, but its rules are not asked. `by` is only
+            // for homes, which this search does not make, and `seen_ms` only for a top that can lose its row.
             self.sightings.ignoring.gaps.keep(Unsearched {
                 top: DirectoryKey::ROOT,
                 from: vec![FormerPath::new(RelPath::root(), Arc::default())],
@@ -139,11 +141,13 @@ impl Engine {
         // file is sent while that is being fetched.
         let has_rules = !self.misses_rules();
         self.search_gaps_of(|rest| has_rules && rest.pinning == Pinning::Unvouched)?;
+        // The check calls this again, for the directories that could not be listed.
         self.check_pins_soon();
         if self.sightings.ignoring.gaps.has_unvouched() {
             return Ok(());
         }
-        // A damaged file is replaced also if nothing is pinned.
+        // The file of the pins is written even if nothing is pinned. If it stayed damaged, each start would note a new
+        // loss.
         self.sightings.ignoring.pins.mark_unsaved();
         self.save_pins();
         if !self.sightings.ignoring.pins.is_unsaved() {
@@ -166,24 +170,28 @@ impl Engine {
         };
         let is_directory = kind == Kind::Directory;
         // These need no pin: the cluster's level has none yet, the path is Pickbox's own, or it is ignored anyway.
+        // `Ignored` only keeps the search from entering them. At a level without pins they are still replicated.
         if !self.protects_ignored()
             || is_own(path)
             // A name of rpm is ignored only for a while, so it may have needed a pin.
             || (rpm_digits(name.as_bytes()).is_none() && self.is_work_file(path, is_directory)?)
             || self.sightings.ignoring.here.certainly_by(path, is_directory).is_some()
-            // In a directory of another writer, this host's changes are set aside, and never sent.
+            // In a directory of another writer, this host's changes are set aside, which takes them out of the folder,
+            // and are never sent. `Reach::Entry` leaves out the directories above it, whose other entries have to be
+            // judged.
             || self.writers.fence_at(path, Reach::Entry).is_some()
         {
             return Ok(Suspicion::Ignored);
         }
         let is_logged = self.index.resolve(path)?.is_some();
         let may_have_had_pin = match self.unignoring(path, is_directory) {
-            // The admin has released such files already.
+            // With `unignore=always`, the admin has released such files already.
             Unignoring::Always => false,
-            // At a path that the log has, another content is taken for an edit, and becomes a conflict copy.
+            // This is the default: only an edit of the ignore file releases a file. At a path that the log has, another
+            // content is taken for an edit, and becomes a conflict copy.
             Unignoring::Edit => !is_logged,
-            // A declared secret must not spread as a conflict copy either. But a directory of the log is judged entry
-            // by entry.
+            // With `unignore=never`, the admin has declared it a secret. That must not spread as a conflict copy
+            // either. But a directory of the log is judged entry by entry.
             Unignoring::Never => !(is_logged && is_directory),
         };
         let has_row = parent.map_or(Ok(None), |id| self.row_at(id, &name))?.is_some();
@@ -284,7 +292,8 @@ impl Engine {
     }
 
     /// Whether an entry, or one below it, has a row. It was moved there, and a pin would make that a deletion on the
-    /// other hosts. What cannot be listed may hold such an entry, so it counts too.
+    /// other hosts. What cannot be listed may hold such an entry, so it counts too. That releases nothing in it: the
+    /// search then enters the directory, and what it cannot list stays a gap until it can be judged.
     fn is_or_has_known_inode(&self, parent: &Dir, name: &Name, stat: &Stat) -> Result<bool, Fatal> {
         let row = self.tables()?.of_inode(stat.ino)?;
         if row.map_or(Ok(None), |id| self.seen_stat(id))?.is_some_and(|seen| seen.same_inode(stat))
@@ -333,6 +342,9 @@ impl Engine {
         if was_untracked && current.is_none() {
             return Ok(false);
         }
+        // `ended` has the states that the tree had at this path, as far back as the exact past reaches. The history is
+        // pruned separately, and also has the versions that lost a conflict. A file of the former folder may be in
+        // either.
         let kept = self.index.newest_history(&HistoryFilter::Path(path), VERSIONS_MAX)?;
         let former = ended.into_iter().filter_map(|change| change.before);
         let mut versions = current

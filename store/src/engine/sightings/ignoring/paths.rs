@@ -46,9 +46,10 @@ impl Engine {
         if rule.is_none()
             && let Some(work_file) = self.work_file_at_or_above(path, is_dir)?
         {
-            // The files that dpkg and rpm make while they unpack are ignored without a line. A name like rpm's is
-            // ignored only for a while, which begins here. The watcher, a walk and the cut of a service all ask here,
-            // so no such file is missed.
+            // The files that dpkg and rpm make while they unpack are ignored without a line, or hosts that upgrade at
+            // once would rename and delete each other's. Those that the log has stay replicated, so `ignored_in_log`
+            // has no such case. A user's file may have a name like rpm's, so that is ignored only for a while, which
+            // begins here. The watcher, a walk and the cut of a service all ask here, so no such file is missed.
             self.note_work_file(work_file)?;
             rule = Some(RuleRef::of_work_files());
         }
@@ -66,7 +67,9 @@ impl Engine {
         if self.sightings.ignoring.is_empty() {
             return;
         }
-        // Only the move of a directory with an ignore file in or below it changes the paths of rules.
+        // Only the move of a directory with an ignore file in or below it changes the paths of rules. `dirs` goes by
+        // the log, so it lacks a new directory into which such a one was moved. The search for pins after its move
+        // makes the rules stale then (`pin_below`).
         let has_rules_below =
             row.base.as_ref().is_some_and(|base| self.sightings.ignoring.dirs.contains(&base.id));
         self.sightings.ignoring.stale |= has_rules_below;
@@ -80,7 +83,8 @@ impl Engine {
         let mut agreed = BTreeMap::new();
         let mut here = BTreeMap::new();
         let mut dirs = BTreeSet::new();
-        // If there are too many ignore files, the oldest count, which are the same on all hosts.
+        // If there are too many ignore files, the oldest count: `files` is sorted by the ids of the log, so they are
+        // the same on all hosts. The others ignore nothing, and `status` says so.
         let files: Vec<_> = self
             .sightings
             .ignoring
@@ -160,6 +164,7 @@ impl Engine {
             // A directory that the log has again is no longer kept just for its ignored files.
             let is_back = match &row.base {
                 Some(base) => self.index.record(base.id)?.is_some(),
+                // Without a base it is being sent as a new directory.
                 None => true,
             };
             if is_back {
@@ -171,6 +176,8 @@ impl Engine {
                 ));
             }
         }
+        // *Spared* files are ignored but stay in the log, because old versions misread their rule and would send them
+        // again.
         lines.extend(self.spared_line()?);
         lines.extend(self.pin_lines());
         lines.extend(self.trail_lines()?);

@@ -30,7 +30,8 @@ use crate::engine::state::Engine;
 use crate::placed::LocalId;
 use crate::state_file::{self, Survives};
 
-/// The file in the state directory. The index would not do: a kill loses its latest changes, but not the rows.
+/// The file in the state directory. The index would not do: a kill loses its latest changes, while the rows have a
+/// journal. A moved directory would then have its row, but not its pins.
 const PINS_FILE: &str = "ignored";
 /// The files with the paths of their directories, and with what became of the entries of replaced directories.
 const PATHS_FILE: &str = "ignored-paths";
@@ -51,6 +52,8 @@ impl Engine {
     /// Reads the pins. If they cannot be read, or are missing although they were stored, it notes their loss.
     pub(super) fn load_pins(&mut self) -> Result<(), Fatal> {
         let state = self.disk.state.dir()?;
+        // A loss of the paths ends no pin. They are only needed for directories without a row, and `refresh_pins` finds
+        // the others again.
         let paths: PinPaths =
             state_file::load(&state, PATHS_FILE).ok().flatten().unwrap_or_default();
         let pins = match state_file::read(&state, PINS_FILE) {
@@ -72,6 +75,7 @@ impl Engine {
         ignoring.pins = pins.unwrap_or_default();
         ignoring.pins.note_paths(paths);
         ignoring.pins.mark_saved();
+        // Damaged trails count as none. That is safe, since an original without a trail is never deleted.
         ignoring.trails = state_file::load(&state, TRAILS_FILE)?.unwrap_or_default();
         self.load_gaps()?;
         self.load_pin_loss()?;
@@ -90,8 +94,8 @@ impl Engine {
         })
     }
 
-    /// Writes the pins if they changed, before the journal has the rows that rely on them. A failure is repeated by
-    /// the next check.
+    /// Writes the pins if they changed, before the journal has the rows that rely on them. A failure is repeated by the
+    /// next check. The journal does not wait for that, so until then the new pins hold only while this run lasts.
     pub(in crate::engine) fn save_pins(&mut self) {
         let pins = &self.sightings.ignoring.pins;
         if !pins.is_unsaved() {
@@ -214,7 +218,8 @@ impl Engine {
         if old != here {
             self.send_rules_to_watcher();
         }
-        // Another directory may have the former path of a pin by now, and the watcher has passed over that name.
+        // Another directory may have the former path of a pin by now, and the watcher has passed over that name. The
+        // pins by path do not say which are directories, so each is asked for as one, which more lines match.
         let freed = old.pins().keys().filter(|path| here.by(path, true).is_none());
         for directory in freed.filter_map(|path| Some(path.split()?.0)).collect::<BTreeSet<_>>() {
             if let Some(id) = self.resolve_local(&directory)? {
@@ -231,9 +236,11 @@ impl Engine {
 
     /// Ends the pins whose rule an edit takes back, except those with `unignore=never`.
     pub(super) fn release_pins(&mut self, edit: &RuleEdit) -> Result<(), Fatal> {
-        // Searches by the former rules would pin the released files again.
+        // Searches by the former rules would pin the released files again. This drops the former paths of all
+        // directories that are not found again yet, also of those that the edit does not concern.
         self.sightings.ignoring.departures.clear();
         self.unpin(|pin, path, unignore| {
+            // The edit must remove the line that ignored the file at its former path, or one for its present path.
             unignore != Unignoring::Never && pin.is_released_by(edit, path)
         })
     }
@@ -255,7 +262,8 @@ impl Engine {
             let row = self.row_of_directory(key)?;
             let path = row.map_or(Ok(None), |id| self.path_of_row(id))?;
             let pins = &mut self.sightings.ignoring.pins;
-            // A directory that is ignored itself has no row.
+            // A directory that is ignored itself has no row, so its last known path counts. Without even that, its
+            // names are judged as if they were at the top of the folder.
             let path = path.or_else(|| pins.paths().get(&key).cloned()).unwrap_or_default();
             let rules = self.index.rules();
             let stays = |name: &Name, pin: &mut Pin| {
@@ -305,6 +313,7 @@ impl Engine {
         // Until the first scan ends, the rows may not show where a directory is, and its pins would seem needless.
         let mut is_undecided = !self.has_scanned();
         if self.has_scanned() {
+            // The search after a loss of the pins (`Unvouched`) has to wait for all rules, so it has its own call.
             self.search_gaps_of(|rest| rest.pinning != Pinning::Unvouched)?;
             self.search_after_pin_loss()?;
             is_undecided |= !self.sightings.ignoring.gaps.is_empty();
@@ -339,8 +348,8 @@ impl Engine {
             let is_gone = dir.as_ref().is_some_and(|dir| dir.look(name) == Found::Absent);
             if row.is_some() && !is_gone {
                 pin.absent_since_ms = None;
-                // A line that ignores the file again makes the pin needless. But the path of a directory that has lost
-                // its name says nothing about its files.
+                // A line that ignores the file again makes the pin needless. But a directory that has moved away and is
+                // not found yet is not *standing*: its row still has the old path, which says nothing about its files.
                 return match &path {
                     Some(path) if is_standing => {
                         // Rules that are still being fetched do not count: they may turn out not to match, and the file
@@ -351,7 +360,9 @@ impl Engine {
                 };
             }
             // A missing file gets a moment, since editors save by renaming the old one away. A missing directory gets
-            // longer: it may be outside the folder for a while, or in a part that a walk has not reached.
+            // longer: it may be outside the folder for a while, or in a part that a walk has not reached. A directory
+            // that is ignored as a whole has no row either, so its pins end too. Its own line or pin keeps those files
+            // back from then on.
             let grace_ms = if is_gone { CHECK_MS } else { HOME_MS };
             let stays = now_ms < *pin.absent_since_ms.get_or_insert(now_ms) + grace_ms;
             is_undecided |= stays;
@@ -369,6 +380,7 @@ impl Engine {
     /// The lines of STATUS about files that only a pin keeps ignored.
     pub(super) fn pin_lines(&self) -> Vec<String> {
         let ignoring = &self.sightings.ignoring;
+        // The pins by path do not say which are directories. So a line such as `name/` also hides a pinned file here.
         let only_pinned = ignoring
             .pinned
             .here

@@ -18,9 +18,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::placed::{LocalId, Placed};
 
-/// How long after a move another directory counts as the replacement of the moved one.
+/// How long after a move another directory counts as the replacement of the moved one. Afterwards the ignored files
+/// just stay in the moved directory, with their pins.
 pub(super) const HOME_MS: u64 = 10 * 60 * 1_000;
-/// The most homes; the oldest is forgotten.
+/// The most homes. The oldest is forgotten, as if its time were over.
 const HOMES_MAX: usize = 4_096;
 
 /// A directory of this disk, by inode and birth time. Unlike its row, this outlasts the loss of the index.
@@ -104,20 +105,24 @@ impl Pin {
     }
 
     /// Whether the pin existed when this entry was applied. A start applies old entries again, and the rules as of
-    /// those must not release a later pin.
+    /// those must not release a later pin. The entry that made the pin counts, since its rules are still the present
+    /// ones.
     pub(super) fn is_as_old_as(&self, entry: Index) -> bool {
         self.since <= entry
     }
 
     /// Whether an edit takes back the rule for the former path of the file, or one for its current `path`.
     pub(super) fn is_released_by(&self, edit: &RuleEdit, path: &RelPath) -> bool {
-        // A start applies old entries again. An edit from before the pin was no decision about it.
+        // A start applies old entries again. An edit from before the pin was no decision about it. That includes the
+        // entry `since`, which was applied already when the pin was made, or made it.
         if edit.at <= self.since {
             return false;
         }
         let former = self.file.split().map(|(directory, _)| directory).unwrap_or_default();
         // The ignore file may have been renamed with a directory above both, so one that is above the pinned file now
-        // may be the same. That cannot be so at the top of the folder, which is never renamed.
+        // may be the same. That cannot be so at the top of the folder, which is never renamed. A pin does not know the
+        // identity of its ignore file, so another one above passes too. But its edit releases the file only if it
+        // removes a line that matches the former path.
         let may_have_moved_along =
             path.is_within(&edit.directory) && !edit.directory.is_root() && !former.is_root();
         let is_its_file = former == edit.directory || may_have_moved_along;
@@ -149,7 +154,9 @@ pub(super) struct Home {
 /// The rules together with the pins, by path. They are made anew together with the rules by path.
 #[derive(Debug, Default)]
 pub(super) struct PinnedPaths {
+    /// By the paths of this disk.
     pub(super) here: Arc<Ignored>,
+    /// By the paths of the log, which differ while a rename is under way.
     pub(super) agreed: Ignored,
     /// The directories that have pins, and all above them.
     pub(super) rows: BTreeSet<LocalId>,

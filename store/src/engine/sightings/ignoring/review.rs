@@ -2,7 +2,9 @@
 //!
 //! While a path is ignored, its changes are neither sent nor placed, and no later event repeats them. So when a rule
 //! goes, the log's records, the rows and the disk are each gone through. When a rule comes, pending work for the files
-//! that it covers has to end.
+//! that it covers has to end. The rules exist by the paths of the log (`agreed`), for records, and by those of this
+//! disk (`here`), for rows. The two differ while a rename is under way. `pinned` adds the *pins*, names that stay
+//! ignored on this host without a rule.
 
 use std::collections::BTreeSet;
 
@@ -29,9 +31,10 @@ impl Engine {
             return Ok(());
         }
         self.review_open()?;
-        // An ignore file that could not be decoded may be repaired now.
+        // New files below an ignore file that could not be decoded were kept back. It may be repaired now.
         self.review_withheld()?;
-        // No file is released, so the costly comparison of everything below is not needed.
+        // Lines were only appended, and none with `!`. No file is released, so the costly comparison of everything
+        // below is not needed.
         if change == RuleChange::Adds {
             return Ok(());
         }
@@ -40,6 +43,7 @@ impl Engine {
         let before = (change == RuleChange::TakesBack).then_some(before);
         self.review_records(dir, before)?;
         let local = if dir == FileId::ROOT { Some(LocalId::ROOT) } else { self.row_of(dir)? };
+        // The directory is not on this disk, so there is nothing more to compare.
         let Some(local) = local else { return Ok(()) };
         self.review_rows(local, before)?;
 
@@ -77,7 +81,8 @@ impl Engine {
                 self.settle(id)?;
             }
         }
-        // The watcher does not look at ignored paths again, so nothing else would end these reports.
+        // The watcher does not look at ignored paths again, so nothing else would end these reports. It passes over
+        // pinned names too.
         let here = self.sightings.ignoring.pinned.here.clone();
         self.sightings.left_out.retain(|path, is_dir| here.by(path, is_dir).is_none());
         self.sightings.open_for_writing.retain(|path| here.by(path, false).is_none());
@@ -103,7 +108,8 @@ impl Engine {
                     let Some(record) = self.index.record(id)? else { continue };
                     let at = path.join(&name);
                     let is_dir = record.body == Body::Directory;
-                    // It is still ignored, and so is all below it.
+                    // It is still ignored, and so is all below it. Pins are not asked: placing checks them, and the end
+                    // of a pin has its own review.
                     if now.by(&at, is_dir).is_some() {
                         continue;
                     }

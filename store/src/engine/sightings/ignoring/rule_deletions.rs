@@ -70,7 +70,9 @@ impl Engine {
         let is_by_client =
             !matches!(change.ops.get(touch.op), Some(Op::Replace { .. } | Op::Cut(_)));
         // `cp` of a backup makes the same system calls as an editor, so from `Level::UNTRACK` on a write in the folder
-        // is judged by its contents too. But removing the last line is an edit, also the second time.
+        // is judged by its contents too. But removing the last line is an edit, also the second time. So taking back a
+        // line that was just added counts as a restore. Its files stay pinned and are reported, until the admin sets
+        // `unignore=always`.
         let may_be_backup = is_by_client || (self.untracks() && size > 0);
         // An editor never sets the time back, but tools that restore files do.
         let is_older = after.attributes.mtime < before.attributes.mtime;
@@ -79,13 +81,15 @@ impl Engine {
         Ok(!is_restored && !change.ops.contains(&Op::KeepIgnored { id: touch.id }))
     }
 
-    /// Whether the newest version with this content in the history is that of an ignore file.
+    /// Whether the newest version with this content in the history is that of an ignore file. Its directory does not
+    /// matter, since that may have been renamed. A wrong yes only keeps files pinned.
     pub(super) fn is_former_version(&self, content: ContentId) -> Result<bool, Fatal> {
         let rows = self.index.newest_history(&HistoryFilter::Content(content), 1)?;
         Ok(rows.iter().any(|row| row.path.split().is_some_and(|(_, name)| is_ignore_file(&name))))
     }
 
-    /// Tries again to read the outdated ignore files, before they are replaced.
+    /// Tries again to read the outdated ignore files. Each pass calls it just before placing, which does not wait for
+    /// them and may replace them.
     pub(in crate::engine) fn retry_unread_rules(&mut self) -> Result<(), Fatal> {
         std::mem::take(&mut self.sightings.ignoring.unread)
             .into_iter()
@@ -111,6 +115,8 @@ impl Engine {
             // Its rules may be all that protects a file, so nothing in the directory is sent until it can be read.
             self.sightings.ignoring.unread.insert(id);
         }
+        // `None` is a file over the size limit, of which no line was ever in force. A version that a user is just
+        // writing is no outdated one, and is proposed like any edit.
         let (Ok((stat, Some(text))), Some(path)) = (read, self.path_of_row(id)?) else {
             return Ok(());
         };
@@ -151,6 +157,8 @@ impl Engine {
             let new = new.map(|new| new.rules.clone());
             match self.index.path_of(old.dir)?.zip(new) {
                 Some((path, new)) => {
+                    // This ends only the pins whose line the edit removes. `at` protects later pins if a start applies
+                    // this entry again.
                     self.release_pins(&RuleEdit::new(path, [old.rules, new], at))?;
                     // Files with `unignore=never` stay ignored even after an edit, and need pins for that.
                     if self.index.rules().has(&Assignment::Unignore(Unignoring::Never)) {
@@ -165,6 +173,7 @@ impl Engine {
             for (dir, pinning) in searched {
                 let local =
                     if dir == FileId::ROOT { Some(LocalId::ROOT) } else { self.row_of(dir)? };
+                // Without a row, the directory was not placed here, or is ignored as a whole.
                 local.map_or(Ok(()), |id| self.rules_lost_in(id, before, pinning))?;
             }
         }

@@ -42,6 +42,8 @@ impl Engine {
     pub(in crate::engine) fn load_rules(&mut self) -> Result<(), Fatal> {
         self.load_pins()?;
         self.load_rule_files()?;
+        // The former run may have been killed between moving a directory and pinning its ignored files. The first walk
+        // would send them.
         self.finish_interrupted_move()
     }
 
@@ -66,6 +68,7 @@ impl Engine {
             });
             self.sightings.ignoring.files.insert(id, RuleFile { dir, content, size, rules });
         }
+        // The rules by path are made from `files` when they are next needed.
         self.sightings.ignoring.stale = true;
         Ok(())
     }
@@ -78,6 +81,8 @@ impl Engine {
 
     /// Searches all records for ignore files, and pins or releases the files of the rules that are gone.
     pub(in crate::engine) fn find_rules(&mut self) -> Result<(), Fatal> {
+        // `here` has the rules by the paths of this disk. It is brought up to date while `files` still has the former
+        // ones, since it decides which files have lost their line and get a pin.
         self.refresh_rules()?;
         let before = self.sightings.ignoring.here.clone();
         let former = std::mem::take(&mut self.sightings.ignoring.files);
@@ -97,7 +102,8 @@ impl Engine {
         self.sightings.ignoring.stale = true;
         // Only an edit of an ignore file releases the files that it ignored. After a restore they stay pinned, since a
         // secret that has spread cannot be recalled. Another node's state does not say which of the two happened, so
-        // contents that the history knows count as a restore.
+        // contents that the history knows count as a restore. That includes a real edit back to an earlier text, whose
+        // files stay pinned until the admin decides.
         let mut edited = BTreeSet::new();
         for (id, file) in &self.sightings.ignoring.files {
             if !self.is_former_version(file.content)? {
@@ -230,6 +236,7 @@ impl Engine {
         if !self.misses_rules() {
             return Ok(());
         }
+        // Only unknown rules have no text. A file over the size limit has an empty one.
         let unknown: Vec<_> = self
             .sightings
             .ignoring
@@ -248,11 +255,13 @@ impl Engine {
                 self.store_rules()?;
                 self.refresh_rules()?;
                 self.unknown_rules_end();
-                // After a loss of the pins, the search for files to withhold waits for the rules. It must come before
-                // the review, which sends files.
+                // If the stored pins were lost, the folder is searched for old files that may have had one. That waits
+                // for the rules. It must come before the review, which sends files.
                 self.search_after_pin_loss()?;
-                // The unknown rules ignored everything below them, so the real ones can only take back.
+                // The unknown rules ignored everything below them, so with the real ones some files may be replicated
+                // again.
                 self.review(record.parent, RuleChange::TakesBack, &before)?;
+                // A line that is known now may make a pin needless.
                 self.check_pins_soon();
             } else {
                 self.fetch(content, size, &record);

@@ -39,11 +39,12 @@ impl Stamp {
 pub(super) enum Trail {
     /// This state of it was copied to the path. So it may go with its directory, unless it has changed.
     Copied(RelPath, Stamp),
-    /// It did not follow to the path, for this reason.
+    /// It did not follow to the path, for this reason. This is only for `status`.
     Left(RelPath, String),
     /// It was copied to the path under `follow=all`. It never goes with its directory: it may have entries or side files.
     CopiedByRule(RelPath),
-    /// It is a copy, and a rollback has brought its original back to the path.
+    /// It is a copy, and a rollback has brought its original back to the path. This is only for `status`. The copy may
+    /// have newer changes, so it does not go with its directory.
     RolledBack(RelPath),
 }
 
@@ -96,13 +97,15 @@ impl Trails {
     }
 }
 
-/// New directories that came to their places by a rename. Only those get copies of ignored files by default, and their
-/// records look like those of directories that `mkdir` made.
+/// New directories that came to their places by a rename. Only those get copies of ignored files by default: a rename
+/// is a deployment, while after `mv site old; mkdir site` the user wants an empty directory. The records of both look
+/// alike.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
     /// Those of this disk that the log does not have yet. Their creation is proposed with a note that says so.
     rows: BTreeSet<LocalId>,
-    /// The latest ones that the log has created with that note, the newest first.
+    /// The latest ones that the log has created with that note, the newest first. They are not stored. One that is
+    /// forgotten before it is placed gets no copies, and `status` names the files that stay behind.
     files: VecDeque<FileId>,
 }
 

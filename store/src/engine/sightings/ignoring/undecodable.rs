@@ -30,7 +30,10 @@ impl Engine {
         if !is_new_file(row) || !self.sightings.ignoring.has_undecodable() {
             return Ok(false);
         }
+        // A row in quarantine has no path for an ignore file to be above. It is asked about again when it has returned.
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };
+        // Only the rules in force count here. While such an ignore file is not in the log yet, `waits_for_rules` keeps
+        // the new files from being proposed.
         if self.ignore_rules_here()?.undecodable_above(&path).is_none() {
             return Ok(false);
         }
@@ -41,7 +44,8 @@ impl Engine {
     }
 
     /// Whether an undecodable ignore file is above a path: one in force, one that was edited here and is not in the log
-    /// yet, or one of these `further` rules.
+    /// yet, or one of the `further` rules, which a service's cut is about to send. A cut does not ask
+    /// `waits_for_rules`, so it needs all three.
     pub(in crate::engine) fn has_undecodable_rules(
         &mut self,
         path: &RelPath,

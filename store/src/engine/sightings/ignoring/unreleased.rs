@@ -33,11 +33,15 @@ impl Engine {
                 .collect::<BTreeSet<_>>()
         });
         for (key, directory) in ignoring.pins.paths() {
+            // The log has deleted the directory, and it only stays for its ignored files. A new or renamed one looks
+            // the same until that change is committed.
             let is_deleted = self.index.resolve(directory)?.is_none();
             for (name, pin) in ignoring.pins.names_in(*key) {
                 let path = directory.join(name);
                 let rule = pin.rule();
                 let is_directory = pin.is_directory;
+                // Rules that are still being fetched match everything. That only puts the problem off until they are
+                // known.
                 let has_line = |path| ignoring.here.by(path, is_directory).is_some();
                 // The pin is in force, its file exists, and no line ignores it anyway. Otherwise the pin keeps nothing
                 // back, and the admin would be asked about a file for no reason.

@@ -153,7 +153,8 @@ impl Engine {
         let path =
             self.index.path_of(id)?.filter(|path| rules.certainly_by(path, is_directory).is_some());
         // In or above a directory of another writer, only that writer can take records out of the tree. The log would
-        // refuse this node's operation, and it would be proposed again for ever.
+        // refuse this node's operation, and it would be proposed again for ever. If this node becomes the writer, it
+        // searches the whole tree again.
         let path = path.filter(|path| {
             self.writers.fence_at(path, pickbox_types::writers::Reach::Tree).is_none()
         });
@@ -189,6 +190,8 @@ impl Engine {
                 if !rules.is_converted(&rule) || changed.as_ref().is_some_and(is_from_above) {
                     found.push((Reverse(path.names().count()), id));
                 } else {
+                    // No directory above it is in `found`. Below an ignored directory, each record has that directory's
+                    // rule, and so the same verdict.
                     spared.push(id);
                 }
             })?;
@@ -253,14 +256,16 @@ impl Engine {
         let Some(id) = self.row_of(touch.id)? else { return Ok(()) };
         let Some(row) = self.row(id)? else { return Ok(()) };
         if let Body::File { size, content } = last.body {
-            // The file stays in the folder and may change, so the history needs a copy.
+            // The file stays in the folder and may change, so the history needs a copy. None is kept if the file has
+            // other bytes by now.
             self.keep_last_version(&row, content, size);
         }
         let is_in_place = self.file_of(row.parent)? == Some(last.parent) && row.name == last.name;
         // A file at the record's place stays even if the rule has gone since. One elsewhere stays if it is ignored
         // there, since an ignored file is never removed.
         if !is_in_place && !self.is_ignored_row(id, &row)? {
-            // It never came to the ignored path on this disk, so it is deleted like any other file.
+            // It never came to the ignored path on this disk, so it is deleted like any other file. As always, an
+            // unsent edit wins over that deletion.
             return Ok(());
         }
         self.drop_rows_from(id)?;
@@ -272,7 +277,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Drops a row and those below it. Their files stay. If the log has one of them elsewhere, it is placed anew.
+    /// Drops a row and those below it. Their files stay. If the log has one of them elsewhere, `set_row` queues it to
+    /// be placed anew.
     pub(in crate::engine) fn drop_rows_from(&mut self, top: LocalId) -> Result<(), Fatal> {
         let below = self.rows().below(top, usize::MAX / 2)?.unwrap_or_default();
         below.into_iter().rev().chain([top]).try_for_each(|id| self.set_row(id, None))

@@ -57,6 +57,7 @@ impl Engine {
         {
             return Ok(());
         }
+        // After a failed look the name stays ignored. The next sighting of it, as by a walk, comes here again.
         let Found::Present(stat) = self.disk.folder.look(&path) else { return Ok(()) };
         let parent = path.split().map_or(Ok(None), |(above, _)| self.resolve_local(&above))?;
         let candidate = Candidate { since_ms: self.clock.now_ms, ino: stat.ino, parent };
