@@ -398,3 +398,27 @@ fn a_dead_socket_blocks_nothing_and_a_bound_one_stays() {
     assert!(!fleet.hosts[1].path("dead").exists() && fleet.hosts[1].path("bound/socket").exists());
     assert_eq!(fleet.hosts[1].engine().store_status().unwrap().blocked, 1);
 }
+
+/// Each of the two directories is the closed one once, since one exchange moves the entries of both.
+#[test]
+fn an_exchanged_file_is_closed_if_a_closed_directory_protected_it() {
+    let modes = ["site", "next"].map(|closed| {
+        let mut fleet = site_on(pair_at(Level::UNTRACK), BY_NAME);
+        run(&mut fleet, Pace::StepByStep, &["put next/config/shared"]);
+        give_keys(&mut fleet, "next/config/key");
+        let set_mode = |path, mode| fs::set_permissions(path, PermissionsExt::from_mode(mode));
+        for top in ["site", "next"] {
+            set_rule(&mut fleet, &format!("/{top}"), "follow=all");
+            set_mode(fleet.hosts[0].path(top), if top == closed { 0o700 } else { 0o755 }).unwrap();
+            set_mode(fleet.hosts[1].path(&format!("{top}/config/key")), 0o644).unwrap();
+        }
+        fleet.converge();
+        let exchange = ["mv site between", "mv next site", "mv between next"];
+        run(&mut fleet, Pace::ReaderStopped, &exchange);
+        [KEY, "next/config/key"].map(|path| {
+            assert_eq!(fleet.hosts[1].read(path), format!("secret 1 {path}"));
+            fleet.hosts[1].path(path).metadata().unwrap().permissions().mode() & 0o777
+        })
+    });
+    assert_eq!(modes, [[0o600, 0o644], [0o644, 0o600]]);
+}

@@ -18,7 +18,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_fs::Dir;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::record::{Body, Record};
 use pickbox_types::stat::Kind;
@@ -41,7 +40,7 @@ const ROWS_MAX: usize = 1 << 30;
 const SCRIPT_MS: u64 = 500;
 
 /// An ignored file or directory on its way back.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Homecoming {
     /// Its path below the source.
     entry: RelPath,
@@ -52,6 +51,13 @@ pub(super) struct Homecoming {
     pub(super) to: LocalId,
     /// Whether the file that has the name goes the opposite way, because the two directories were exchanged.
     is_exchange: bool,
+}
+
+impl Homecoming {
+    /// The way of the entry that goes from the target to the source in an exchange.
+    fn reversed(&self) -> Self {
+        Self { from: self.to, to: self.from, ..self.clone() }
+    }
 }
 
 /// What can be done about one entry of a home.
@@ -160,10 +166,12 @@ impl Engine {
         }
         let mut left: BTreeMap<LocalId, BTreeSet<Name>> = BTreeMap::new();
         for transfer in transfers {
-            // If only its old directory kept other users out, it is made private first, or it does not move.
-            let is_exposed = self.readers_of_copy(&transfer, source)? == Readers::Owner;
-            let close = |dir: &Dir| copies::close(dir, &transfer.name);
-            if is_exposed && self.dir(transfer.from).and_then(|dir| close(&dir)).is_err() {
+            if or_waits(self.close_if_exposed(&transfer, source))?.is_err() {
+                continue;
+            }
+            // In an exchange the target's entry moves too, and may lose the protection of its directories as well.
+            let back = transfer.reversed();
+            if transfer.is_exchange && or_waits(self.close_if_exposed(&back, target))?.is_err() {
                 continue;
             }
             if or_waits(self.transfer(&transfer))?.is_err() {
@@ -187,6 +195,16 @@ impl Engine {
         });
         left.into_iter().try_for_each(|(directory, names)| self.ignored_left(directory, &names))?;
         Ok(!done.is_empty())
+    }
+
+    /// Makes an entry private if only its old directories, up to `top`, kept other users out. After a failure it must
+    /// not move.
+    fn close_if_exposed(&mut self, way: &Homecoming, top: LocalId) -> Placing<()> {
+        if self.readers_of_copy(way, top)? == Readers::Owner {
+            let dir = self.dir_step(way.from)?;
+            copies::close(&dir, &way.name).map_err(WaitReason::Blocked)?;
+        }
+        Ok(())
     }
 
     /// Copies the entries of a home that a user of this host left, unless the user has given the new directory others.
