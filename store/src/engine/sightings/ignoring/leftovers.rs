@@ -7,10 +7,11 @@
 
 use std::sync::Arc;
 
+use pickbox_fs::lease::Lease;
 use pickbox_fs::{Dir, FolderError, Found, SocketState};
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::rules::IgnoredFiles;
-use pickbox_types::stat::Kind;
+use pickbox_types::stat::{Kind, Stat};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
@@ -42,8 +43,14 @@ impl Engine {
                 }
             } else if let Some(entry) = key.map(|key| (key, name.clone()))
                 && self.is_superseded(&entry, &stat)
+                // A program that has it open for writing would go on writing into a deleted file. The metadata is read
+                // again after that test, or a write whose program has just closed the file would be lost.
+                && stat_if_unwritten(&dir, &name).is_some_and(|now| self.is_superseded(&entry, &now))
             {
                 // The directory that replaced this one has a copy, and the original has not changed since.
+                // RACE: a program that opens or replaces it between the test and the removal loses its write. It is not
+                // moved out first like other files: after a kill it would return from staging as a new file, and be
+                // sent although it may be a secret.
                 drop(dir.unlink(&name));
                 self.sightings.ignoring.trails.remove(&entry);
             } else if self.ignored_here(&path, stat.kind == Kind::Directory)?.is_some() {
@@ -116,4 +123,11 @@ impl Engine {
         kept.sort_unstable();
         kept.into_iter().rev().try_for_each(|(_, id)| self.try_kept(id))
     }
+}
+
+/// The metadata of a file, unless it cannot be opened or a program has it open for writing. Where the file system
+/// cannot tell that, the file counts as closed, or each replaced directory would stay for good.
+fn stat_if_unwritten(dir: &Dir, name: &Name) -> Option<Stat> {
+    let file = dir.open_read(name).ok()?;
+    if file.lease() == Lease::Busy { None } else { file.stat().ok() }
 }

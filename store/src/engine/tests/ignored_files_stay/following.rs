@@ -1,6 +1,7 @@
 //! What a directory gets from the one that it replaces.
 
 use std::fs;
+use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 
 use super::{
@@ -138,4 +139,18 @@ fn the_deploying_host_names_its_copies_and_those_that_a_rollback_leaves_behind()
             "{rule}"
         );
     }
+}
+
+/// The program opened the file after the copy was made, and has not written yet.
+#[test]
+fn an_original_that_is_open_for_writing_does_not_go_with_its_directory() {
+    let mut fleet = site(BY_NAME);
+    run(&mut fleet, Pace::StepByStep, &SWAP);
+    let mut file = fs::File::options().append(true).open(fleet.hosts[1].path(OLD_KEY)).unwrap();
+    run(&mut fleet, Pace::StepByStep, &["rm old"]);
+    file.write_all(b", edited").unwrap();
+    drop(file);
+    fleet.converge();
+    assert_eq!(secrets(&mut fleet, 1), [OLD_KEY, KEY]);
+    assert!(fleet.hosts[1].read(OLD_KEY).ends_with(", edited"));
 }
