@@ -149,13 +149,14 @@ impl Engine {
 
     /// Whether the outage may have left entries that no walk has seen. The outage stays open then, or they would pass
     /// for a user's when they are found.
-    fn has_unreached_entries(&self) -> Result<bool, Fatal> {
+    fn has_unreached_entries(&mut self) -> Result<bool, Fatal> {
         // The walk covers only the folder, so it misses the entries of a directory in quarantine.
         for id in self.pending.quarantined() {
             if self.is_directory(id)? {
                 return Ok(true);
             }
         }
+        let mut mounts = Vec::new();
         for (path, why) in self.sightings.left_out.iter() {
             let is_unknown = match why {
                 // Anything may be in a directory that cannot be listed.
@@ -164,10 +165,22 @@ impl Engine {
                 LeftOut::Unreadable(_) | LeftOut::Attributes(_) => {
                     self.resolve_local(path)?.is_none()
                 }
+                LeftOut::Beyond | LeftOut::Mounted => {
+                    mounts.push(path.clone());
+                    false
+                }
+                // The other reasons hide nothing from the walk.
                 _ => false,
             };
             // The daemon cannot have put anything at a path that the log never had.
             if is_unknown && !self.index.ever_at(path)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        for point in mounts {
+            // Only a mount that hides replicated files counts, and that is reported as a problem. One on a placeholder
+            // may stay for good, and the outage would never end.
+            if self.would_hide_files(&point)? {
                 return Ok(true);
             }
         }

@@ -4,6 +4,10 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::observation::{Observation, Seen, Sighting};
+use rustix::io::Errno;
+
 use super::durability::{cut_power, shift_journals, tear};
 use super::fleet::{Fleet, rel, share};
 use crate::agreed::level::NEWEST;
@@ -147,4 +151,55 @@ fn a_file_that_was_renamed_and_back_is_not_deleted() {
     fleet.start(1);
     fleet.converge();
     assert_eq!(fleet.hosts[1].read("a"), "text");
+}
+
+/// Starts host 1, whose first scan finds nothing but a mount on the directory `d`, and makes a checkpoint.
+fn start_with_a_mount(fleet: &mut Fleet) {
+    fleet.start(1);
+    fleet.commit(1);
+    while fleet.deliver(1) {}
+    let Some(Sighting::Saw(look)) = fleet.see(1, &rel("d")) else { panic!() };
+    let names = vec![Name::new("d").unwrap()];
+    let listed = Sighting::Listed { dir: RelPath::root(), ino: look.dir_ino, names };
+    fleet.sight(1, Sighting::WalkStarted(RelPath::root()));
+    fleet.sight(1, Sighting::Saw(Observation { seen: Seen::Unreadable(Errno::XDEV), ..look }));
+    fleet.sight(1, listed);
+    fleet.tell(1, Sighting::WalkDone { top: RelPath::root(), complete: true });
+    assert!(fleet.hosts[1].engine().has_scanned());
+    fleet.checkpoint(1);
+}
+
+/// The outage has undone a deletion there. The file has no row, so no suspect keeps the outage open.
+#[test]
+fn what_a_mount_hid_during_the_scan_is_not_sent() {
+    let mut fleet = Fleet::new(2);
+    fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+    share(&mut fleet, 0, "d/stays", "text");
+    fleet.checkpoint(1);
+    share(&mut fleet, 0, "d/deleted", "old");
+    let modified = fleet.hosts[1].path("d/deleted").metadata().unwrap().modified().unwrap();
+    fs::remove_file(fleet.hosts[0].path("d/deleted")).unwrap();
+    fleet.converge();
+    cut_power(&mut fleet, 1);
+    fleet.hosts[1].write("d/deleted", "old");
+    fs::File::open(fleet.hosts[1].path("d/deleted")).unwrap().set_modified(modified).unwrap();
+    shift_journals(&fleet.hosts[1], 60);
+    start_with_a_mount(&mut fleet);
+    // The mount is gone.
+    fleet.converge();
+    fleet.assert_same();
+    assert!(!fleet.hosts[0].path("d/deleted").exists());
+    fleet.checkpoint(1);
+    assert!(fleet.hosts[1].engine().open_outage().unwrap().is_none());
+}
+
+#[test]
+fn a_mount_on_an_empty_directory_keeps_no_outage_open() {
+    let mut fleet = Fleet::new(2);
+    fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+    fleet.converge();
+    fleet.checkpoint(1);
+    cut_power(&mut fleet, 1);
+    start_with_a_mount(&mut fleet);
+    assert!(fleet.hosts[1].engine().open_outage().unwrap().is_none());
 }
