@@ -55,6 +55,10 @@ impl Engine {
         if self.is_live() && !self.is_recovering() {
             for content in self.mounts.saves.take_unchecked() {
                 self.fetch_overwritten(content)?;
+                // With its note, a version that the history drops later for space would be fetched at the next start.
+                if self.disk.history.has_version(content) {
+                    self.mounts.saves.note_repaired(content);
+                }
             }
             for file in self.disk.history.take_written() {
                 self.take_back_save(file)?;

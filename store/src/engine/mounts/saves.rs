@@ -4,9 +4,9 @@
 //! file, that inode is an old version in the history. A write through the mount, a *save*, has two effects:
 //!
 //! - It is an edit, so the file goes back into the folder as a conflict copy. The mount follows it, so later saves are
-//!   ordinary edits of that copy. If the [history](crate::contents::history) was about to delete the file, the mount
-//!   holds a deleted name of it, and the folder's watcher does not see those saves. So each copy is watched by its
-//!   inode too.
+//!   ordinary edits of that copy. Before the [history](crate::contents::history) deletes a file, it tests for mounts by
+//!   giving it a second name and deleting the first. The mount then holds the deleted name, for which no directory
+//!   reports writes, so the folder's watcher does not see those saves. So each copy is watched by its inode too.
 //! - It has *overwritten* the old version, which the history has to fetch again from another host. That request is only
 //!   in memory, so the version is also noted here for the next run.
 //!
@@ -25,7 +25,7 @@ use crate::state_file::{self, Survives};
 /// The file of the state directory that has the list.
 const STATE_FILE: &str = "mounted-saves";
 /// The most saves that are remembered, and the most overwritten versions. A save that is forgotten stays in the list of
-/// conflicts.
+/// conflicts, but a further write through its mount may be found only by a scan.
 const SAVES_MAX: usize = 64;
 /// What a name in quarantine has in place of the former name, followed by the former content.
 const PREFIX: &str = "saved.";
@@ -68,7 +68,8 @@ pub(in crate::engine) struct Saves {
 }
 
 impl Saves {
-    /// Reads the list from the state directory. A damaged one counts as empty, which costs only notices and repairs.
+    /// Reads the list from the state directory. A damaged one counts as empty. That costs notices, repairs, and the
+    /// watches by inode, without which only a scan finds a further save.
     pub(in crate::engine) fn load(state: Dir) -> Result<Self, FolderError> {
         let stored: StoredSaves = state_file::load(&state, STATE_FILE)?.unwrap_or_default();
         Ok(Self {
@@ -100,8 +101,9 @@ impl Saves {
     pub(in crate::engine) fn note_overwritten(&mut self, content: ContentId) {
         let overwritten = &mut self.stored.overwritten;
         overwritten.retain(|known| *known != content);
-        // Nothing reports the end of a fetch, so the list would grow for the whole run. The oldest entry goes: its
-        // fetch has had the most time, and goes on regardless. The entry matters only if the run ends before that.
+        // Nothing reports the end of a fetch, and some versions never come back, so the list would grow. The oldest
+        // entry goes: its fetch has had the most time, and goes on regardless. The entry matters only if the run ends
+        // before that.
         if overwritten.len() >= SAVES_MAX {
             overwritten.remove(0);
         }
@@ -111,16 +113,15 @@ impl Saves {
 
     /// Takes the overwritten versions of an earlier run. The caller fetches those that the history still lacks.
     ///
-    /// They leave the stored list now, since nothing reports the end of a fetch. So a note covers one restart. If this
-    /// run ends too before the fetch, this host's history lacks that old version; the folder and the other hosts are
-    /// not affected.
+    /// They stay in the stored list until [`Self::note_repaired`], because this run may end before the fetch too.
     pub(in crate::engine) fn take_unchecked(&mut self) -> Vec<ContentId> {
-        let unchecked = std::mem::take(&mut self.unchecked);
-        if !unchecked.is_empty() {
-            self.stored.overwritten.retain(|content| !unchecked.contains(content));
-            self.store();
-        }
-        unchecked
+        std::mem::take(&mut self.unchecked)
+    }
+
+    /// Forgets an overwritten version that the history has again.
+    pub(in crate::engine) fn note_repaired(&mut self, content: ContentId) {
+        self.stored.overwritten.retain(|known| *known != content);
+        self.store();
     }
 
     /// Takes the saves that have to be passed to [`Self::watch`].
@@ -147,7 +148,8 @@ impl Saves {
         self.store();
     }
 
-    /// Writes the lists durably. A failure is only logged: it costs just the notices and repairs after the next start.
+    /// Writes the lists durably. A failure is only logged: it costs just the notices, repairs and watches after the
+    /// next start.
     fn store(&self) {
         if let Err(error) =
             state_file::save(&self.state, STATE_FILE, &self.stored, Survives::Outage)
@@ -157,7 +159,8 @@ impl Saves {
     }
 }
 
-/// The end of the name in quarantine for a saved file that had this content before.
+/// The end of the name in quarantine for a saved file that had this content before. By that content the sweep tells an
+/// edit from a save of the same bytes, also after a kill.
 pub(in crate::engine) fn saved_name(former: ContentId) -> Name {
     Name::made(format!("{PREFIX}{former}"))
 }

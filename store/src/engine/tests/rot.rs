@@ -544,3 +544,34 @@ fn each_read_of_a_rotten_file_gets_sound_bytes_and_the_file_is_repaired() {
     settle_with_checks(&mut fleet);
     assert!(all_have(&fleet, "f", &sound));
 }
+
+/// A save through a mount has overwritten the version, and no other host delivers it at first.
+#[test]
+fn an_overwritten_old_version_is_asked_for_at_each_start_until_it_is_back() {
+    let mut fleet = Fleet::new(2);
+    let old = "old".repeat(20_000);
+    let content = ContentId::of(old.as_bytes());
+    share(&mut fleet, 0, "f", &old);
+    share(&mut fleet, 0, "f", "new");
+    let restart = |fleet: &mut Fleet| {
+        fleet.stop(1);
+        fleet.told.clear();
+        fleet.start(1);
+        fleet.settle();
+        fleet.told.iter().any(|(at, command)| {
+            *at == 1 && matches!(command, ContentCommand::Fetch { content: asked, .. } if *asked == content)
+        })
+    };
+    let engine = fleet.hosts[1].engine();
+    engine.mounts.saves.note_overwritten(content);
+    engine.disk.history.drop_object(content).unwrap();
+    fleet.loses_contents = true;
+    assert_eq!([restart(&mut fleet), restart(&mut fleet)], [true, true]);
+    fleet.loses_contents = false;
+    fleet.settle();
+    assert!(fleet.hosts[1].engine().disk.history.has(content));
+    assert!(!restart(&mut fleet));
+    // That start has ended the note, so a version that is trimmed later stays away.
+    fleet.hosts[1].engine().disk.history.drop_object(content).unwrap();
+    assert!(!restart(&mut fleet));
+}
