@@ -48,9 +48,11 @@ impl Engine {
         };
         let Owners { accounts, stand_ins, .. } = &mut self.disk.owners;
         let mut lists = attached.xattrs.lists();
+        // `attributes()` includes what this disk could not store, while `known.xattrs` has only what the row saw on it.
         let agreed = known.attributes().xattrs.lists();
         // A power outage may have undone the correction that gave this very file its list. That is no removal, and
         // sending it would remove the list on all hosts. Another inode is a user's new file, which never had that list.
+        // `may_have_lost` holds only while such a correction may be undone, so any other `setfacl -b` still counts.
         if lists.access.is_none() && known.stat.same_inode(stat) {
             lists.access = known.xattrs.lists().access.filter(|list| stand_ins.may_have_lost(list));
         }
@@ -63,8 +65,9 @@ impl Engine {
             [(&mut lists.access, agreed.access), (&mut lists.default, agreed.default)]
         {
             let (Some(now), Some(agreed)) = (now, agreed) else { continue };
+            // Former numbers get their accounts' names, and the entries that await their correction are added.
             *now = stand_ins.as_meant(now, &agreed, accounts);
-            // A former version did not note which entries it left out. Such an entry was not removed if the file is
+            // Pickbox before 0.5.0 did not note which entries it left out. Such an entry was not removed if the file is
             // unchanged, or if the disk did not have the entry before either.
             now.add(&agreed, |kind, who| {
                 stand_ins.is_unrecorded(kind, who)
@@ -137,6 +140,7 @@ impl Engine {
 
     /// The user attributes of a file, with its lists as the log has them at its present level.
     pub(in crate::engine) fn with_lists(&mut self, mut found: UserAttributes) -> UserAttributes {
+        // Below that level the log has neither the rights that a mask hides nor lists that name nobody.
         if self.index.level() < Level::RULES {
             found.lists.access = found.lists.access.and_then(AccessList::as_of_first_level);
         }
@@ -174,7 +178,8 @@ impl Engine {
         Ok(Some(lists))
     }
 
-    /// The attributes as they are read back from this disk once they are set.
+    /// The attributes as they are read back from this disk once they are set. Callers tell by them what the disk could
+    /// not store, which must not be sent as an edit. If no lists are set, or a look-up has no answer, they are `wanted`.
     pub(in crate::engine) fn as_held(&mut self, wanted: &Xattrs) -> Xattrs {
         match self.lists_here(wanted) {
             Ok(Some(lists)) if wanted.has_lists() => wanted.with_lists(&self.in_words(&lists)).0,
@@ -209,6 +214,8 @@ impl Engine {
         };
         self.disk.lists_read = AccessListScan::Running { reason, after: Some(*last), end };
         for (id, row) in page {
+            // An entry in quarantine misses nothing by this: its attributes are read when it gets its name back
+            // (`relocated`), or when it is read as a possible edit (`record_content`). Any other is an old version.
             if row.parent != LocalId::QUARANTINE && row.seen.is_some() {
                 self.look_for_lists(id)?;
             }
@@ -221,6 +228,7 @@ impl Engine {
         let Some(mut row) = self.row(id)? else { return Ok(()) };
         let Some(seen) = row.seen.take() else { return Ok(()) };
         let read = self.read_attributes_or_retry(row.parent, &row.name, &seen.stat, Some(&seen))?;
+        // After a failed read another look at the file is arranged already, so the scan can go on.
         let attached = read.map(|read| read.attached);
         let Some(attached) = attached.filter(|attached| !seen.has(attached)) else { return Ok(()) };
         row.seen = Some(seen.with(Some(attached)));

@@ -90,7 +90,8 @@ impl Engine {
             _ => None,
         };
         // Such a file has the hash in its name too, but it came out of the folder: it belongs into the history, and a
-        // program may still be writing to it.
+        // program may still be writing to it. The name always begins with a file id: `displaced_name` has a form without
+        // one for rows without a base, but `take_away` never removes those.
         let is_outgoing = name.as_bytes().windows(5).any(|part| part == b".out.");
         let target =
             (stat.kind == Kind::Symlink).then(|| self.disk.staging.read_link(name)).transpose()?;
@@ -98,7 +99,8 @@ impl Engine {
             && !is_outgoing
             && content.to_string().get(..16) == Some(hash)
         {
-            // Its hash is the one in its name: the file was made from the log and never placed.
+            // Its hash is the one in its name: the file was made from the log and never placed. A `k.` file never gets
+            // here, since its name has the whole hash.
             return self.remove_staged(name, content, stat.size);
         }
         // `adopts_former`: the folder was this node's own, and its rows are lost. A `k.` file is from the log in any
@@ -122,7 +124,7 @@ impl Engine {
             None => None,
         };
         let body = content.map(|content| Body::File { size: stat.size, content });
-        // It is the replaced version, unedited.
+        // It is the replaced version, unedited. A symlink has no `body` here, so it is compared in quarantine.
         let expected = base.as_ref().is_some_and(|base| Some(&base.view.body) == body.as_ref());
         // A power outage tears files that the daemon wrote, so their hashes need not match their names.
         let is_ours = self.lifecycle.outage.is_some() || name.as_bytes().starts_with(b"k.");
@@ -132,14 +134,16 @@ impl Engine {
             self.lifecycle.outage.is_some() && stat.kind == Kind::File && stat.size == 0;
         // Without a base it is no edit of a file, if the daemon may have written it or the log has its bytes.
         // From quarantine it would enter the folder as a new file. With a base, known bytes may be a user's return to
-        // an old version.
+        // an old version. After an outage, an edit without a base cannot be told from a torn file of the daemon, so it
+        // goes to the history too.
         let is_stray_copy = base.is_none() && (is_ours || is_known);
         if expected || is_emptied || is_stray_copy {
-            // With a known body it goes to the history.
+            // With a known body it goes to the history. It waits in quarantine while a program has it open for writing.
             let seen = self.seen(stat, body, None);
             return self.retire(name, &seen, None, Written::Maybe);
         }
         // It may be an edit. Without a body it goes to quarantine, where it is read and compared with its base.
+        // There `is_left_by_outage` keeps a torn version from being sent.
         let seen = self.seen(stat, None, None);
         self.retire(name, &seen, base, Written::Maybe)
     }
@@ -182,12 +186,14 @@ impl Engine {
             }
             let known = self.row_at(LocalId::QUARANTINE, &name)?;
             if let Some((id, row)) = known {
-                // Versions before 0.3.0 let a displaced row stand for its file. Writing it again ends that.
+                // Versions before 0.3.0 let the look-up from a file of the log to its row lead to a displaced row, in
+                // place of the one in the folder. Writing the row again ends that.
                 self.tables()?.put(id, Some(&row))?;
                 self.pending.quarantine(id);
                 continue;
             }
-            // The entry has lost its row.
+            // The entry has lost its row. If it is a directory of the log that only waited here for its name (it was
+            // *evicted*), claiming it would return it as a user's new one, and its entries would count as deleted.
             if !self.reclaim_evicted(&name)? {
                 self.claim_file(name)?;
             }

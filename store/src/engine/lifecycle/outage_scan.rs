@@ -33,13 +33,16 @@ impl Engine {
         let Some(Outage { since, left, time }) = self.lifecycle.outage.clone() else {
             return Ok(());
         };
+        // The outage can have undone only the entries after the floor, which a checkpoint had synced, and up to `over`,
+        // the last one that existed then. `times` tell the daemon's changes on the disk from a user's later ones.
         let over = self.outage_over()?.unwrap_or(Index::MAX);
         let times = self.outage_times(time)?;
         self.lifecycle.outage_span =
             self.outage_floor()?.map(|since| OutageSpan { since, over, times });
+        // A row may say that its entry waits in quarantine for a name, although the outage has undone that move.
         self.forget_undone_evictions()?;
         // `left` has the suspects that an earlier run stored, and `since` the entry after which all changes are
-        // suspect.
+        // suspect. It is `None` once a checkpoint has put all remaining suspects into `left`.
         left.into_iter().try_for_each(|id| self.mark_suspect(id))?;
         since.map_or(Ok(()), |since| self.find_suspects(since))
     }
@@ -87,7 +90,8 @@ impl Engine {
 
     /// The scan has ended: judges all rows that wait, each after its directory.
     pub(super) fn judge_after_outage(&mut self) -> Result<(), Fatal> {
-        // What is damaged may be of any entry, so no wait passes it.
+        // What is damaged may be of any entry, so no wait passes it: the files that are queued from here on count as
+        // missing since the start of the log, until they are placed.
         self.inbound.unplaced.begin(Index::ZERO);
         // Rows that lost their names before this run, and that the scan has not found, are missing too.
         self.recheck_unnamed_rows()?;
@@ -97,6 +101,7 @@ impl Engine {
                 rows.push((self.depth(&row)?, id));
             }
         }
+        // An entry is matched by the file of the log that its directory stands for, so directories go first.
         rows.sort_unstable();
         // The files of rows that are gone become free for the entries that were found.
         for &(_, id) in &rows {

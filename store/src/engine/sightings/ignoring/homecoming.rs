@@ -79,6 +79,8 @@ impl Engine {
             return Ok(());
         }
         // A file that leaves may free the name for another one. Each further round has fewer entries.
+        // `has_new_directory` is set when the row of a directory is written, and by each `pins_tick` while there are
+        // homes. That retries the entries which had to wait.
         while std::mem::take(&mut self.sightings.ignoring.has_new_directory) {
             let mut has_moved = false;
             // The newest home comes first: after several deployments, the files of the latest one get the names.
@@ -86,6 +88,7 @@ impl Engine {
                 if let Some((source, target)) = self.replacement(at)?
                     && let Some(mut home) = self.sightings.ignoring.pins.homes().get(at).cloned()
                 {
+                    // This deals with the entries that lack the rule `follow=all`, and leaves those that have it.
                     home.entries = self.follow_by_default(&home, source, target)?;
                     if home.is_own {
                         self.copy_home(&home, source, target)?;
@@ -184,6 +187,7 @@ impl Engine {
                 left.entry(transfer.from).or_default().insert(transfer.name);
             }
         }
+        // What is done leaves all homes of the source, which no longer has it to give. (After a copy it still has.)
         // What has arrived or stays in the target leaves the target's own homes, or the next round would move it away.
         self.sightings.ignoring.pins.retain_homes(|stored| {
             if stored.directory == home.directory {
@@ -259,6 +263,8 @@ impl Engine {
             || self.row_at(*to, name)?.is_some()
         {
             // The target's own entry stays. If that is the original of this one, the user has rolled a deployment back.
+            // The original then loses the trail that would let it be deleted. This needs no test of the level, since it
+            // does nothing where there are no trails.
             self.sightings.ignoring.trails.roll_back(&there, entry, path);
             self.save_trails();
             return Ok(());
@@ -274,6 +280,7 @@ impl Engine {
                 }
                 Trail::CopiedByRule(path)
             }
+            // The copy is not tried again. The original stays in the source, and `status` names it with the reason.
             Err(why) => {
                 log::warn!("event=ignored_not_copied_back path=\"{path}\" reason=\"{why}\"");
                 Trail::Left(path, why.to_string())
@@ -400,7 +407,7 @@ impl Engine {
             }
             rows.push((id, row));
         }
-        // Entries go before their directories.
+        // Entries go before their directories. `take_away` drops each row with its file, so no deletion is sent.
         for (id, _) in rows.into_iter().rev() {
             self.take_away(id)?;
         }
@@ -454,6 +461,7 @@ impl Engine {
         let is_directory = found.may_be(|stat| stat.kind == Kind::Directory);
         let old = self.path_of_row(from)?.unwrap_or_default().join(name);
         let new = self.path_of_row(to)?.unwrap_or_default().join(name);
+        // `key_of` fails only for what is no directory, and `find_entry` has made sure that `to` is one.
         let (Some(rule), Some(key)) = (self.ignored_here(&old, is_directory)?, self.key_of(to)?)
         else {
             return Ok(None);
@@ -495,7 +503,8 @@ impl Engine {
             }
             return Err(WaitReason::Blocked(error).into());
         }
-        // A database without its write-ahead log lacks commits.
+        // A database without its write-ahead log lacks commits. Side files need no pins, since they are never sent as
+        // files. One that cannot be moved stays in its old directory, and that is only logged.
         for side in going.iter().chain(coming.iter().filter(|side| !going.contains(side))) {
             let moved = match (going.contains(side), coming.contains(side)) {
                 (true, true) => source.exchange(side, &target, side),
@@ -565,7 +574,8 @@ impl Engine {
         name: &Name,
     ) -> Placing<()> {
         let Some((id, mut row)) = self.kept_at(parent, name)? else { return Ok(()) };
-        // Earlier levels have no pins, so the files could lose their rule by the rename.
+        // Earlier levels have no pins, so the files could lose their rule by the rename. The other directory then waits
+        // until a person has made room.
         if !self.protects_ignored() {
             return Ok(());
         }
@@ -578,6 +588,7 @@ impl Engine {
             base.view.place.name = row.name.clone();
         }
         let dir = self.dir_step(parent)?;
+        // Without the intent in the journal, a start after a kill would take the rename for a user's.
         self.note_intent(id, &row)?;
         dir.rename_no_replace(name, &dir, &row.name).map_err(WaitReason::Blocked)?;
         self.lifecycle.unsynced.insert(id);

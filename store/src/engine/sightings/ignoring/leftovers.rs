@@ -30,6 +30,7 @@ impl Engine {
     /// Removes the leftovers in a directory that the log has deleted. Whatever cannot be removed keeps the directory.
     pub(in crate::engine) fn remove_leftovers(&mut self, id: LocalId) -> Result<(), Fatal> {
         let (Some(path), Ok(dir)) = (self.path_of_row(id)?, self.dir(id)) else { return Ok(()) };
+        // Pins and trails name a directory by this key, its inode and birth time. A row that shows no directory has none.
         let key = self.key_of(id)?;
         let Found::Present(names) = dir.names() else { return Ok(()) };
         for name in names {
@@ -37,7 +38,8 @@ impl Engine {
             let path = path.join(&name);
             if stat.kind == Kind::Special {
                 // A socket that a program listens on stays. One that the daemon may not test (`Private`) goes like a
-                // dead one, as it would with `rm -r` on this host.
+                // dead one, as it would with `rm -r` on this host: unlike in `remove_dead_socket`, a user has asked to
+                // delete it. Pipes and devices always stay.
                 if let Some(SocketState::Dead | SocketState::Private) = dir.socket_state(&name) {
                     drop(dir.unlink(&name));
                 }
@@ -47,7 +49,8 @@ impl Engine {
                 // again after that test, or a write whose program has just closed the file would be lost.
                 && stat_if_unwritten(&dir, &name).is_some_and(|now| self.is_superseded(&entry, &now))
             {
-                // The directory that replaced this one has a copy, and the original has not changed since.
+                // The directory that replaced this one got a copy (see `following`), and the original has not changed
+                // since. Whether that copy still exists is not checked.
                 // RACE: a program that opens or replaces it between the test and the removal loses its write. It is not
                 // moved out first like other files: after a kill it would return from staging as a new file, and be
                 // sent although it may be a secret.
@@ -112,7 +115,8 @@ impl Engine {
             })
     }
 
-    /// Tries again to remove all directories that were kept for ignored files, the deepest first.
+    /// Tries again to remove all directories that were kept for ignored files, the deepest first. A change of the rules
+    /// may have made those files disposable.
     pub(in crate::engine) fn try_all_kept(&mut self) -> Result<(), Fatal> {
         let mut kept = Vec::new();
         for id in &self.sightings.ignoring.kept {
