@@ -207,6 +207,10 @@ impl Engine {
         if self.readers_of_copy(way, top)? == Readers::Owner {
             let dir = self.dir_step(way.from)?;
             copies::close(&dir, &way.name).map_err(WaitReason::Blocked)?;
+            // Side files move with their database, and hold its latest commits.
+            for side_file in self.side_files_to_follow(way.from, &dir, &way.name)? {
+                copies::close(&dir, &side_file).map_err(WaitReason::Blocked)?;
+            }
         }
         Ok(())
     }

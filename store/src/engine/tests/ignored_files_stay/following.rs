@@ -4,6 +4,8 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 
+use pickbox_types::sqlite::example_database;
+
 use super::{
     BY_NAME, BY_PATH, Fleet, KEY, Level, NESTED, Pace, TOP_RULES, give_keys, pair_at, run, secrets,
     set_rule, site_on, top_names,
@@ -153,4 +155,21 @@ fn an_original_that_is_open_for_writing_does_not_go_with_its_directory() {
     fleet.converge();
     assert_eq!(secrets(&mut fleet, 1), [OLD_KEY, KEY]);
     assert!(fleet.hosts[1].read(OLD_KEY).ends_with(", edited"));
+}
+
+/// No rule matches the write-ahead log, so it moves only as a part of its database.
+#[test]
+fn a_side_file_is_closed_with_its_database() {
+    let mut fleet = site((TOP_RULES, "key\napp.db\n"));
+    set_rule(&mut fleet, "/site", "follow=all");
+    fs::set_permissions(fleet.hosts[0].path("site"), fs::Permissions::from_mode(0o700)).unwrap();
+    let paths = ["site/app.db", "site/app.db-wal"].map(|path| fleet.hosts[1].path(path));
+    for (path, bytes) in paths.iter().zip([example_database(&[1]), Vec::new()]) {
+        fs::write(path, bytes).unwrap();
+        fs::set_permissions(path, fs::Permissions::from_mode(0o644)).unwrap();
+    }
+    fleet.converge();
+    run(&mut fleet, Pace::StepByStep, &SWAP);
+    let modes = paths.map(|path| path.metadata().unwrap().permissions().mode() & 0o777);
+    assert_eq!(modes, [0o600; 2]);
 }
