@@ -179,7 +179,8 @@ impl Engine {
     }
 
     /// The attributes as they are read back from this disk once they are set. Callers tell by them what the disk could
-    /// not store, which must not be sent as an edit. If no lists are set, or a look-up has no answer, they are `wanted`.
+    /// not store, which must not be sent as an edit. If no lists are set, or a look-up has no answer, they are
+    /// `wanted`.
     pub(in crate::engine) fn as_held(&mut self, wanted: &Xattrs) -> Xattrs {
         match self.lists_here(wanted) {
             Ok(Some(lists)) if wanted.has_lists() => wanted.with_lists(&self.in_words(&lists)).0,

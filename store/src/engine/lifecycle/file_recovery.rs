@@ -90,8 +90,8 @@ impl Engine {
             _ => None,
         };
         // Such a file has the hash in its name too, but it came out of the folder: it belongs into the history, and a
-        // program may still be writing to it. The name always begins with a file id: `displaced_name` has a form without
-        // one for rows without a base, but `take_away` never removes those.
+        // program may still be writing to it. The name always begins with a file id: `displaced_name` has a form
+        // without one for rows without a base, but `take_away` never removes those.
         let is_outgoing = name.as_bytes().windows(5).any(|part| part == b".out.");
         let target =
             (stat.kind == Kind::Symlink).then(|| self.disk.staging.read_link(name)).transpose()?;

@@ -30,7 +30,7 @@ impl Engine {
     /// Removes the leftovers in a directory that the log has deleted. Whatever cannot be removed keeps the directory.
     pub(in crate::engine) fn remove_leftovers(&mut self, id: LocalId) -> Result<(), Fatal> {
         let (Some(path), Ok(dir)) = (self.path_of_row(id)?, self.dir(id)) else { return Ok(()) };
-        // Pins and trails name a directory by this key, its inode and birth time. A row that shows no directory has none.
+        // Pins and trails name a directory by this key, its inode and birth time. Only a directory has one.
         let key = self.key_of(id)?;
         let Found::Present(names) = dir.names() else { return Ok(()) };
         for name in names {
