@@ -48,14 +48,6 @@ impl Engine {
         below: RelPath,
         after: Index,
     ) {
-        let applied = self.index.position().index;
-        // Some changes since then are forgotten. An answer would silently lack them, so the client has to list the
-        // folder again.
-        if after < self.clients.changes.floor {
-            let refusal = FileRefusal::Compacted(applied);
-            (request.reply)(Answer::File(FileAnswer::Not(refusal)));
-            return;
-        }
         // Each waiting request takes memory, and is searched for after each change.
         if self.clients.changes.waiting.len() >= WATCHES_MAX {
             (request.reply)(Answer::Busy);
@@ -70,6 +62,13 @@ impl Engine {
     /// Answers a request if something has changed or its time is over; else returns it.
     fn answer_poll(&self, mut poll: LongPoll) -> Option<LongPoll> {
         let applied = self.index.position().index;
+        // Some changes since then are forgotten, perhaps while the request waited. An answer would silently lack them,
+        // so the client has to list the folder again.
+        if poll.after < self.clients.changes.floor {
+            let refusal = FileRefusal::Compacted(applied);
+            (poll.request.reply)(Answer::File(FileAnswer::Not(refusal)));
+            return None;
+        }
         let (found, upto) = self.clients.changes.find(&poll.below, poll.after, applied);
         // When its time is over, the request gets an empty answer. That tells the client that the node is alive, and
         // gives it a later entry to continue from.
@@ -106,6 +105,7 @@ impl Engine {
     pub(in crate::engine) fn forget_changes(&mut self) -> Result<(), Fatal> {
         self.clients.changes.begin_at(self.index.position().index);
         self.clients.hooks.start_over(&self.clients.changes);
+        // The reports of how far this host lags learn of files from entries too, and have to search for these instead.
         self.lags.skip_entries();
         // The waiting requests are checked again, so that those that have missed changes are refused.
         let waiting = std::mem::take(&mut self.clients.changes.waiting);
@@ -146,7 +146,9 @@ impl Engine {
             }
         }
         self.clients.changes.saved = applied;
+        // No client waits yet, so the loaded changes are news to nobody.
         self.clients.changes.told = applied;
+        // This also drops the loaded changes at or below the floor.
         self.clients.changes.shrink();
         Ok(())
     }

@@ -198,7 +198,8 @@ impl RecentChanges {
     /// Takes the waiting requests if there is a new change or a time is over. Otherwise each pass would search for
     /// thousands of requests in vain.
     pub(super) fn take_waiting(&mut self, now_ms: u64) -> Option<VecDeque<LongPoll>> {
-        let newest = self.kept.back().map_or(Index::ZERO, |change| change.index);
+        // A very large entry is forgotten at once, and only the floor shows it.
+        let newest = self.kept.back().map_or(self.floor, |change| change.index);
         let is_due = self.due_ms().is_some_and(|due_ms| due_ms <= now_ms);
         if newest <= self.told && !is_due {
             return None;
@@ -275,5 +276,18 @@ mod tests {
         assert!(found.len() >= ANSWER_MAX && found.len() < ANSWER_MAX + 3, "{}", found.len());
         assert_eq!(found.last().map(|change| change.index), Some(upto));
         assert_eq!(found.len() % 3, 0);
+    }
+
+    /// Such an entry leaves no change behind that could wake them.
+    #[test]
+    fn an_entry_that_is_forgotten_at_once_wakes_the_waiting_requests() {
+        let mut changes = RecentChanges::default();
+        for _ in 0..KEPT_BYTES_MAX / CHANGE_BYTES {
+            changes.push(gone(1, "a"));
+        }
+        changes.shrink();
+        assert!(changes.kept.is_empty());
+        assert!(changes.take_waiting(0).is_some());
+        assert!(changes.take_waiting(0).is_none());
     }
 }

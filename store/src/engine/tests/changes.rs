@@ -10,7 +10,7 @@ use pickbox_types::requests::{Answer, Query};
 
 use super::files::{transact, write};
 use super::fleet::{Fleet, rel, share};
-use crate::engine::clients::recent_changes::WATCHES_MAX;
+use crate::engine::clients::recent_changes::{KEPT_BYTES_MAX, WATCHES_MAX};
 
 fn changes(below: &str, after: Option<Index>) -> FileQuery {
     FileQuery::Changes { below: rel(below), after }
@@ -197,4 +197,26 @@ fn what_is_not_known_is_not_told_in_part() {
     follower.upto = now;
     fleet.done(0, transact(vec![write("b", "x")]));
     assert_eq!(follower.next(&mut fleet, 0), ["b 1 node1"]);
+}
+
+/// The changes of one pass can exceed the memory for all, so that some are forgotten before anybody is told.
+#[test]
+fn a_waiting_client_learns_that_it_has_missed_changes() {
+    let mut fleet = Fleet::new(2);
+    let deep = format!("a{}", format!("/{}", "d".repeat(250)).repeat(14));
+    fs::create_dir_all(fleet.hosts[0].path(&deep)).unwrap();
+    fleet.converge();
+    let upto = Follower::new(&mut fleet, "a").upto;
+    let waits = fleet.ask_only(1, Query::File(changes("a", Some(upto))));
+    for number in 0..=KEPT_BYTES_MAX / deep.len() {
+        fleet.hosts[0].write(&format!("{deep}/{number}"), "");
+    }
+    fleet.look(0);
+    fleet.settle_others(1);
+    fleet.backlog(1);
+    fleet.pass(1, 1);
+    let applied = fleet.hosts[1].engine().index.position().index;
+    let refusal = Answer::File(FileAnswer::Not(FileRefusal::Compacted(applied)));
+    assert!(fleet.ask(1, Query::File(changes("a", Some(upto)))) == refusal, "a new request");
+    assert!(waits.try_recv() == Ok(refusal), "the waiting request");
 }
