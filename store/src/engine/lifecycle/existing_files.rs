@@ -4,7 +4,8 @@
 //! The node joins first, because only then it knows the files of the cluster. Equal files are *adopted*: they stay in
 //! place and count as the log's ([`crate::engine::lifecycle::adopt`]). While other files remain and no operator has
 //! decided about them, nothing is proposed and nothing placed, so the folder stays as it is. If none remain after the
-//! first scan, the node continues by itself.
+//! first scan, the node continues by itself. A file that is to be discarded and cannot be moved stops it in the same
+//! way.
 
 use pickbox_fs::{Dir, FolderError};
 use pickbox_types::name::{Name, RelPath};
@@ -33,8 +34,13 @@ impl Engine {
     pub(in crate::engine) fn awaits_adoption_decision(&self) -> bool {
         // Until all files are compared (`has_adopted`), one that differs may still be found. The count is of those that
         // were found. In both cases, going on would send them or make conflict copies of them unasked.
-        self.existing_files_policy() == ExistingFilesPolicy::Ask
-            && (!self.has_adopted() || self.pending.awaiting_operator_count() > 0)
+        let has_found_any = self.pending.awaiting_operator_count() > 0;
+        match self.existing_files_policy() {
+            ExistingFilesPolicy::Ask => has_found_any || !self.has_adopted(),
+            // Only files that could not be moved out wait here.
+            ExistingFilesPolicy::Discard => has_found_any,
+            ExistingFilesPolicy::Merge => false,
+        }
     }
 
     /// Ends asking and discarding once nothing is left for them. Old files that turn up later were moved in by a user.
@@ -45,8 +51,10 @@ impl Engine {
             ExistingFilesPolicy::Ask if !self.awaits_adoption_decision() => {
                 log::info!("event=folder_adopted differing=0");
             }
-            // Any earlier, the files that are not compared yet would be sent instead of discarded.
-            ExistingFilesPolicy::Discard if self.has_adopted() => {}
+            // Any earlier, the files that are not compared yet or could not be moved would be sent instead of
+            // discarded.
+            ExistingFilesPolicy::Discard
+                if self.has_adopted() && !self.awaits_adoption_decision() => {}
             _ => return,
         }
         if let Some(adoption) = &mut self.lifecycle.adoption {
@@ -60,14 +68,15 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Result<bool, Fatal> {
-        // Newer files are edits, not existing files. After a kill, the next start finds the adoption and such edits.
+        // A file that was made or changed in any way since the adoption began, even by `chmod`, is an edit. A restart
+        // may continue the adoption, and would otherwise discard what users have saved since the join.
         let Some(seen) = row.seen.as_ref().filter(|seen| self.is_old(seen)) else {
             return Ok(false);
         };
         let is_directory = seen.body.as_ref() == Some(&Body::Directory);
         match self.existing_files_policy() {
             ExistingFilesPolicy::Merge => Ok(false),
-            // A directory has no content of its own; its files are asked about.
+            // A directory has no content of its own; its files are asked about. An empty one is sent unasked.
             ExistingFilesPolicy::Ask if is_directory => Ok(false),
             ExistingFilesPolicy::Ask => {
                 self.pending.await_operator(id);
@@ -77,8 +86,9 @@ impl Engine {
         }
     }
 
-    /// Moves a file or a whole directory out of the folder, to where the operator can still find it. False if that
-    /// failed.
+    /// Moves a file or a whole directory out of the folder, to where the operator can still find it. A directory takes
+    /// along all that is in it, newer and ignored files too. What cannot be moved waits for the operator. False if the
+    /// row has no path in the folder, so that there is nothing to move out.
     fn discard(&mut self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };
         let moved = self.dir(row.parent).and_then(|dir| {
@@ -90,6 +100,7 @@ impl Engine {
             side_files.iter().try_for_each(|name| move_aside(&dir, name, &to))
         });
         match moved {
+            // If the file is gone already, its row still has to go, or it would be proposed.
             Ok(()) | Err(FolderError::Absent(_)) => {
                 let to = self.disk.state.path_of(DISCARDED);
                 log::warn!("event=discarded path=\"{path}\" to=\"{}/{path}\"", to.display());
@@ -99,7 +110,9 @@ impl Engine {
             }
             Err(error) => {
                 log::warn!("event=not_discarded path=\"{path}\" error=\"{error}\"");
-                Ok(false)
+                // As an edit it would reach all hosts, which is what the operator has ruled out.
+                self.pending.await_operator(id);
+                Ok(true)
             }
         }
     }
@@ -123,6 +136,15 @@ impl Engine {
             return None;
         }
         let count = self.pending.awaiting_operator_count();
+        if self.discards_existing_files() {
+            return Some(format!(
+                "{count} files that were in the folder when this host joined could not be moved \
+                 to {} (see the `waiting` lines; the daemon's log has the errors), so replication \
+                 is stopped. Move them out of the folder yourself, or fix the cause and restart \
+                 the daemon",
+                self.disk.state.path_of(DISCARDED).display()
+            ));
+        }
         Some(format!(
             "the folder was not empty when this host joined: {count} files in it differ from \
              the cluster's or exist only here (see the `waiting` lines). Nothing was \

@@ -301,3 +301,44 @@ fn what_waits_outside_the_folder_does_not_hold_up_an_adoption() {
     fleet.assert_same();
     assert_eq!(fleet.hosts[0].read("d/f"), "two");
 }
+
+/// The operator has said that these files are not to reach the cluster.
+#[test]
+fn a_file_that_cannot_be_discarded_is_not_sent() {
+    for (size, restarts) in [(1, false), (40_000, false), (1, true)] {
+        let mut fleet = Fleet::new(2);
+        fleet.kill(1);
+        std::fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+        share(&mut fleet, 0, "d/theirs", "theirs");
+        std::fs::create_dir(fleet.hosts[1].path("d")).unwrap();
+        fleet.hosts[1].write("d/local", &"l".repeat(size));
+        std::fs::remove_dir_all(fleet.hosts[1].state()).unwrap();
+        // A file has the name of the directory that would take it.
+        let obstacle = fleet.hosts[1].state().join("discarded/d");
+        std::fs::create_dir_all(obstacle.parent().unwrap()).unwrap();
+        std::fs::write(&obstacle, "").unwrap();
+        // The clock that stamps files is coarse.
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        fleet.hosts[1].existing_files = ExistingFilesPolicy::Discard;
+        fleet.start(1);
+        fleet.converge();
+        fleet.checkpoint(1);
+        fleet.converge();
+        assert!(!fleet.hosts[0].path("d/local").exists(), "{size} bytes were sent");
+        let status = fleet.hosts[1].engine().store_status().unwrap();
+        assert!(status.alarms[0].text.contains("could not be moved"), "{status:?}");
+        assert!(status.waiting.iter().any(|line| line.contains("d/local")), "{status:?}");
+
+        if restarts {
+            fleet.stop(1);
+            std::fs::remove_file(&obstacle).unwrap();
+            fleet.start(1);
+        } else {
+            std::fs::remove_file(fleet.hosts[1].path("d/local")).unwrap();
+        }
+        fleet.converge();
+        fleet.assert_same();
+        assert!(!fleet.hosts[0].path("d/local").exists());
+        assert_eq!(obstacle.join("local").exists(), restarts);
+    }
+}
