@@ -8,7 +8,7 @@
 //! | `NoSpace`        | x       | x     | x     | x      | x     | x    | x       | x     | x     |       |
 //! | `OnReserve`      |         |       | x     |        | x     |      | x       |       | x     |       |
 //! | `OldVersion`     | x       | x     | x     | x      | x     | x    | x       | x     | x     |       |
-//! | `Outvoted`       | x       | x     | x     |        | x     |      | x       | x     | x     | x     |
+//! | `Outvoted`       | x       | x     | x     |        | x     | x    | x       | x     | x     | x     |
 //! | `Paused`         | x       | x     | x     |        | x     |      |         |       | x     |       |
 //! | `StateRefused`   |         |       |       | x      |       |      |         |       | x     |       |
 //! | `Replaying`      | x       | x     | x     |        |       |      |         |       | x     | x     |
@@ -122,15 +122,20 @@ impl Halt {
             Self::NoSpace | Self::OldVersion => {
                 &[Propose, Weigh, Place, Commit, Write, Read, Barrier, Flush, Scrub]
             }
-            // The reserve is only for sending the service's changes. Nothing is placed, so a `wait` could not succeed.
+            // The reserve is only for sending the service's changes. Nothing is placed, so a `wait` for a new
+            // entry could not succeed. A client's write would take from the reserve, for the log and for staging.
             Self::OnReserve => &[Place, Write, Barrier, Scrub],
-            // Acting on a wrong agreed tree could damage this folder, or spread the error to the others.
-            Self::Outvoted => &[Propose, Weigh, Place, Write, Barrier, Flush, Scrub, Vouch],
+            // Acting on a wrong agreed tree could damage this folder, or spread the error to the others. And a read
+            // that needs a majority promises the cluster's tree, which this node does not have.
+            Self::Outvoted => &[Propose, Weigh, Place, Write, Read, Barrier, Flush, Scrub, Vouch],
             // Nothing goes from the folder into the log or back. `wait` and `flush` are not refused, so that a script
             // that waits goes on when the pause ends.
+            // `Write` needs no folder, but a pause is to stop this host's changes, as during a restore. Through the
+            // file API, its programs would go on changing the files of all other hosts.
             // `Vouch` stays allowed, since what the node has placed so far is still true.
             Self::Paused => &[Propose, Weigh, Place, Write, Scrub],
-            // The node gets no further entries. Those that it has are valid, and may still be placed.
+            // The node gets no further entries. Those that it has are valid, and may still be placed. It keeps
+            // asking for a state, so this may end without a person, and clients wait instead of being refused.
             Self::StateRefused => &[Commit, Scrub],
             // It is not known yet which differences are edits: an old or damaged file could be sent, or an edit
             // replaced. These halts end by themselves, so clients wait instead of being refused.
@@ -141,6 +146,8 @@ impl Halt {
             // Nor can the node vouch for the folder before it has seen what is in it.
             Self::AdoptionScan => &[Weigh, Place, Scrub, Vouch],
             // Single changes can go both ways already. Only judgements about the whole folder need the end of the scan.
+            // `Vouch` is about the log's changes: what the scan may still find are local edits, which can come at any
+            // time.
             Self::Scanning => &[Weigh, Scrub],
             // Files that only the folder's own mode protects would be open to every user of this host.
             Self::FolderMode => &[Place],

@@ -29,7 +29,7 @@ impl Engine {
         // Updates the halt for a full disk, which is checked next.
         self.is_short_of_space();
         if let Some(refusal) = self.halted_answer(Activity::Read) {
-            // This node applies nothing now, so the read would wait for long.
+            // This node applies nothing now, so the read would wait for long; or its agreed tree is wrong.
             (request.reply)(refusal);
         } else if self.clients.reads.len() >= READS_MAX {
             (request.reply)(Answer::Busy);

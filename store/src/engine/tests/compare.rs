@@ -1,6 +1,10 @@
 //! Promise P3: equal positions mean equal digests, and the nodes see to it themselves.
 
-use super::fleet::{Fleet, share};
+use pickbox_types::files::FileQuery;
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
+
+use super::fleet::{Fleet, rel, share};
+use crate::engine::Event;
 
 fn pass(fleet: &mut Fleet) {
     for at in 0..fleet.hosts.len() {
@@ -76,4 +80,20 @@ fn a_node_that_is_behind_is_compared_later() {
     fleet.settle();
     pass(&mut fleet);
     assert!(waiting(&mut fleet, 2)[0].contains("--rejoin"), "{:?}", waiting(&mut fleet, 2));
+}
+
+/// A fresh read promises the cluster's state. A local one asks for this node's, which helps to find the difference.
+#[test]
+fn a_node_that_is_outvoted_refuses_fresh_reads() {
+    let mut fleet = Fleet::new(3);
+    fleet.hosts[1].engine().index.rot();
+    share(&mut fleet, 0, "f", "one");
+    pass(&mut fleet);
+    let query = Query::File(FileQuery::Stat(rel("f")));
+    assert!(matches!(fleet.ask(1, query.clone()), Answer::File(_)));
+    let (send, answers) = std::sync::mpsc::channel();
+    let reply = Box::new(move |answer| send.send(answer).unwrap());
+    fleet.give(1, Event::Request(Request { query, freshness: Freshness::Fresh, reply }));
+    let answer = answers.try_recv();
+    assert!(matches!(&answer, Ok(Answer::Blocked(why)) if why.contains("--rejoin")), "{answer:?}");
 }
