@@ -39,6 +39,8 @@ impl Engine {
             let Ok((order, is_for_all)) = postcard::from_bytes::<(Order, bool)>(&bytes) else {
                 continue;
             };
+            // Two files with the same time have the same order, and a crash came just as its distribution had ended.
+            // Either may count: at worst, the order is sent to all once more.
             if order.at_ms > self.cluster.pause.order.at_ms {
                 // Who has answered is not stored, so an order for all is sent to all again.
                 self.cluster.pause =
@@ -52,11 +54,14 @@ impl Engine {
     fn store_order(&self, order: &Order, is_for_all: bool) -> Result<(), Fatal> {
         let bytes = postcard::to_allocvec(&(order, is_for_all)).map_err(|_| Fatal::Encode)?;
         let root = self.disk.state.dir()?;
-        let former = files_called(&root, PREFIX)?;
+        let mut former = files_called(&root, PREFIX)?;
         let name = Name::made(format!("{PREFIX}{}.{}", order.at_ms, u8::from(is_for_all)));
-        // This order is stored already, and `write_new` would fail on its name.
+        // A file with this name is from an attempt that a crash has interrupted, and a power cut may have left it
+        // empty.
+        // No order is lost with it: it was either never confirmed, or has its twin with `is_for_all` beside it.
         if former.contains(&name) {
-            return Ok(());
+            root.unlink(&name)?;
+            former.retain(|other| *other != name);
         }
         root.write_new(
             &name,
@@ -88,7 +93,8 @@ impl Engine {
         Ok(Answer::PauseChanged(before))
     }
 
-    /// Puts an order into effect. `told` is `Some` if this node has to distribute it.
+    /// Puts an order into effect. `told` is `Some` if this node has to distribute it. The distribution of
+    /// a former order ends, so members that have not answered do not get that one from this node.
     fn take_order(&mut self, order: Order, told: Option<BTreeSet<NodeId>>) -> Result<(), Fatal> {
         match &order.why {
             Some(why) => {
@@ -103,7 +109,8 @@ impl Engine {
 
     /// Takes an order that another node distributes, unless this node has the same or a later one.
     pub(in crate::engine) fn ordered(&mut self, order: &Order) -> Result<(), Fatal> {
-        // Orders are repeated. An old pause that arrives after the order to resume would stop this node again.
+        // Orders are repeated. An earlier time is an outdated order: an old pause would stop this node again after it
+        // has resumed. An equal time is the order that this node has, which need not be stored and logged again.
         if order.at_ms > self.cluster.pause.order.at_ms {
             let mut order = order.clone();
             cut(&mut order.node);
@@ -128,6 +135,7 @@ impl Engine {
             self.store_order(&self.cluster.pause.order, false)?;
             self.cluster.pause.told = None;
         }
+        // The request needs no number: the answer names the order by its time, and `Pause::known_by` adds to `told`.
         for peer in silent {
             self.ask_peer(peer, 0, PeerRequest::Order(self.cluster.pause.order.clone()))?;
         }

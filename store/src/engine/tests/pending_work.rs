@@ -223,3 +223,22 @@ fn a_file_that_is_placed_again_and_again_raises_an_alarm_and_rests() {
     assert_eq!(status(&mut fleet, 0).alarms, []);
     fleet.assert_same();
 }
+
+/// A power cut can leave the name of an order's file without its bytes. The order is then repeated.
+#[test]
+fn a_pause_is_stored_again_over_its_torn_file() {
+    let mut fleet = Fleet::new(2);
+    fleet.kill(1);
+    fleet.ask(0, Query::SetPause(Scope::All, Some("test".to_owned())));
+    let names = fs::read_dir(fleet.hosts[0].state()).unwrap();
+    let mut names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let stored = names.find(|name| name.starts_with("pause.")).unwrap();
+    let torn = format!("{}.0", stored.strip_suffix(".1").unwrap());
+    fs::write(fleet.hosts[1].state().join(torn), "").unwrap();
+    fleet.start(1);
+    fleet.settle();
+    assert!(fleet.hosts[1].engine().pause_trouble().is_some(), "the order was repeated");
+    fleet.kill(1);
+    fleet.start(1);
+    assert!(fleet.hosts[1].engine().pause_trouble().is_some(), "the pause outlives a restart");
+}
