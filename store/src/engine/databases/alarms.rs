@@ -21,8 +21,6 @@ use crate::engine::state::Engine;
 use crate::placed::LocalId;
 use crate::sqlite::files::user_of;
 
-/// The most conflict copies that a report looks at.
-const CHECKED_MAX: usize = 4_096;
 /// The most files or processes that a report names.
 const NAMED_MAX: usize = 10;
 
@@ -44,8 +42,9 @@ impl Engine {
         alarms: &mut Vec<Alarm>,
         waiting: &mut Vec<String>,
     ) -> Result<(), Fatal> {
-        // Both are the problem `StaleDatabase`, which is raised once. The second is about a service's database whose
-        // copies are given up because they may name files that were deleted unsent. Its line is added in any case.
+        // Both are the problem `StaleDatabase`, which is raised once. The second is about a service's database, whose
+        // rows may hold the paths of other files, such as uploads. If one of those was deleted before it was sent, the
+        // copy is given up, or a standby would get a row without its file. Its line is added in any case.
         alarms.extend(self.uncopied_alarm().or(self.report_spoiled_copies(waiting)?));
         let losers = self.losers_in_use()?;
         if !losers.is_empty() {
@@ -84,7 +83,8 @@ impl Engine {
     pub(in crate::engine) fn stale_databases(&self) -> Result<usize, Fatal> {
         let mut count = 0;
         for id in self.databases.in_use() {
-            // A change is waiting for its programs, unless that change has not been tried for a while.
+            // A change is waiting for its programs, unless it has not been tried for a while: a later entry may have
+            // made it unnecessary. `lacks_since` also finds changes that are still queued, or wait for something else.
             let is_awaited = self
                 .databases
                 .waiting
@@ -98,7 +98,8 @@ impl Engine {
         Ok(count)
     }
 
-    /// A sentence for each database of which a read-only connection keeps an old version.
+    /// A sentence for each database of which a read-only connection keeps an old version. A [fence](super::fences)
+    /// is such a replaced file, which this node keeps locked.
     pub(in crate::engine) fn database_notices(&self) -> impl Iterator<Item = String> + '_ {
         self.databases.fences.stale().into_iter().take(NAMED_MAX).map(|path| {
             format!(
@@ -124,15 +125,14 @@ impl Engine {
 
     /// The databases that the log has made conflict copies, and that keep their names here because they are open.
     fn losers_in_use(&mut self) -> Result<Vec<Loser>, Fatal> {
-        let in_use = self.databases.in_use();
-        let copies =
-            if in_use.is_empty() { Vec::new() } else { self.index.copies(None, CHECKED_MAX)? };
         let mut losers = Vec::new();
-        for file in copies {
+        // A row that is neither copied nor awaited (`in_use`) has shown no sign of a program, and is not opened for
+        // this check.
+        for id in self.databases.in_use() {
             // A loser has not followed the log to the name of its conflict copy, and has a connection that can write.
-            // Without one, no commits are diverted, and the rename is about to be placed. A row that is neither copied
-            // nor awaited (`in_use`) has shown no sign of a program, and is not opened for this check.
-            if let Some(id) = self.row_of(file)?.filter(|id| in_use.contains(id))
+            // Without one, no commits are diverted, and the rename is about to be placed.
+            if let Some(file) = self.file_of(id)?
+                && self.index.record(file)?.is_some_and(|record| record.conflict_of.is_some())
                 && let Some((path, copy)) = self.path_of_row(id)?.zip(self.index.path_of(file)?)
                 && let Some(row) = self.row(id)?
                 && path != copy
@@ -157,6 +157,7 @@ struct Loser {
 }
 
 impl Loser {
+    /// The advice says `--take theirs` because that means the conflict copy, which has the rows of this host.
     fn line(&self) -> String {
         let Self { path, copy, user, .. } = self;
         format!(
