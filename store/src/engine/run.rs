@@ -222,6 +222,8 @@ impl Engine {
             for event in from_fn(|| contents.next_without_space(receive)).take(EVENTS_PER_PASS) {
                 self.event(Event::Content(event))?;
             }
+            // Messages of peers that could lead to a write do not wait. They are dropped, and their senders repeat
+            // them.
             for (from, bytes) in channels.peers.try_iter().take(EVENTS_PER_PASS) {
                 self.peer_question(from, &bytes)?;
             }
@@ -317,6 +319,8 @@ impl Engine {
         ControlFlow::Continue(select_biased! {
             recv(channels.stop) -> stop => match stop {
                 Ok(()) => return ControlFlow::Break(()),
+                // The daemon drops the sender only just before its process ends, and it stops the engine when the
+                // thread behind another channel has ended. So a closed channel makes the loop spin only for a moment.
                 Err(_) => None,
             },
             // A job on another thread has ended. The next pass collects its result.
@@ -370,6 +374,7 @@ impl Engine {
                 }
                 Outgoing::NodeStatus { to, number, store } => {
                     let vitals = (channels.vitals)(&store);
+                    // This is an answer, so no client of this node has to be told if the peer is unreachable.
                     (channels.peer)(
                         to,
                         peer_codec::encode_node_status(number, vitals, channels.path_hash),
@@ -443,6 +448,7 @@ impl Engine {
                 self.deletions.held.end_gathering();
                 Ok(())
             }
+            // The names and `stat`s that a walk has found in one directory.
             Sighting::Looked { dir, ino, looks } => self.looked(dir, ino, looks),
             // Known names that the listing lacks may be deletions, which are gathered like reported ones.
             Sighting::Listed { dir, ino, mut names } => {
@@ -450,7 +456,9 @@ impl Engine {
                 names.sort_unstable();
                 self.listed(dir, ino, &names)
             }
+            // A directory could not be listed, which `pickbox status` reports.
             Sighting::Unlisted { dir, errno } => self.unlisted(dir, errno),
+            // Says which files existed when a database was copied. The copy waits until those are sent.
             Sighting::CopyMoment(moment) => self.copy_moment(&moment),
             Sighting::Marked(marks) => {
                 self.take_cut_marks(marks);
@@ -483,7 +491,9 @@ impl Engine {
             }
             Sighting::WalkDone { top, complete } => {
                 if top.is_root() {
-                    // Only a walk of the whole folder proves that a missing directory was not moved elsewhere.
+                    // Only a walk of the whole folder proves that a missing directory was not moved elsewhere. One that
+                    // is not `complete` counts too, or a single unreadable directory would keep these waits from ever
+                    // ending.
                     self.end_missed_directories()?;
                     self.sightings.after_loss.ended();
                     self.sightings.ignoring.walk.ended();
@@ -512,7 +522,9 @@ impl Engine {
             Sighting::Flushed(flushed) => match flushed.id {
                 Question::Flush(number) => self.flushed(number, &flushed),
                 Question::Cut(number) => self.step_cuts(CutEvent::Marked(number)),
+                // For the order between a service's databases and its other files.
                 Question::Round(number) => self.round_flushed(number),
+                // For files with unexpected bytes, which are corrupt only if no event shows an edit.
                 Question::Rot(number) => self.suspects_flushed(number),
                 Question::FolderCheck(number) => self.folder_check_flushed(number, &flushed),
             },
@@ -549,7 +561,8 @@ impl Engine {
     }
 
     /// The earliest time at which any part has work without an event, in milliseconds of this run; `None` if none has.
-    /// An idle engine sleeps through its ticks, so each part with timed work has to be listed here.
+    /// An idle engine sleeps through its ticks, so each part with timed work has to be listed here. `lost_turns_tick`
+    /// is not, since the locks of a service cause ticks all the time. The *guard* is the check for mass deletion.
     pub(super) fn deadline(&self) -> Option<u64> {
         let all = [
             self.next_tick(self.pending.waits_for_time()),

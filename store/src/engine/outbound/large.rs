@@ -44,6 +44,7 @@ impl Engine {
             // A peer's offer has ended, so its content may be useless now.
             ContentEvent::Over(over) => self.contents.staging_gc.offered(&over),
             ContentEvent::Refused { ticket, peer, reason } => {
+                // The ticket is that of a row, or of a *part*: one large content of a client's transaction.
                 self.offer_refused(ticket, peer, reason)?;
                 self.part_is_refused(ticket, peer, reason);
             }
@@ -77,6 +78,7 @@ impl Engine {
             ContentEvent::VerifiedCopies(snapshot) => self.keeping.copies_verified(snapshot),
             ContentEvent::Corrupt(content) => {
                 log::warn!("event=rotten_history content={content}");
+                // The worker has removed the object, so a snapshot may lack it now. An unreadable one stays in place.
                 self.object_was_corrupt(content)?;
                 self.version_damaged(content)?;
             }
@@ -102,7 +104,9 @@ impl Engine {
         self.contents.transfers.fetching.remove(&content);
         self.contents.transfers.fetch_over(content);
         self.contents.staging_gc.fetched(content);
-        // One fetch serves all that wait for the content: clients, repairs, files to place, and the history.
+        // One fetch serves all that wait for the content: clients, repairs, files to place, and the history. Placing
+        // and the history move the file out of staging. So readers open it first, and `share_staged` keeps a small one
+        // in memory for the further files that have the same content.
         self.read_content_came(content)?;
         self.repair_version(content)?;
         self.repair_with(content)?;
@@ -117,7 +121,9 @@ impl Engine {
     fn patches_came(&mut self, content: ContentId) -> Result<(), Fatal> {
         self.contents.transfers.fetching.remove(&content);
         self.contents.transfers.fetch_over(content);
-        // A fetch needs the size, which the event lacks. Any file of the log with that content tells it.
+        // A fetch needs the size, which the event lacks. Any file of the log with that content tells it. A superseded
+        // version has none, but nobody waits in vain: now that no fetch runs, `can_read` lets readers and drafts ask
+        // again with the size that they know, and `scrub_tick` does so for repairs.
         let holder = self.index.holders_of_content(content, 1)?.pop();
         if self.is_wanted_in_staging(content)
             && let Some(Body::File { size, .. }) =
@@ -169,7 +175,8 @@ impl Engine {
             && self.has_found_edit(id, &row, &body)?
         {
             // An edit after all. It may be half written, so it goes the usual way, which begins with the check for
-            // programs that have it open.
+            // programs that have it open. Without the note, an existing file would only be hashed again, and never
+            // sent.
             self.note_unknown_file(id);
             self.drop_offer(ticket);
             return self.settle(id);
@@ -193,6 +200,7 @@ impl Engine {
             self.drop_offer(ticket);
             return self.settle(id);
         }
+        // The start reads files again that may have changed unseen around the last stop. This one needs that no more.
         self.lifecycle.racy.was_read(id);
         self.offer_is_held(id, Holders { content, nodes: holders })
     }
@@ -355,7 +363,7 @@ impl Engine {
         }
     }
 
-    /// Ends all work for a row that neither the disk nor the log has any more.
+    /// Ends all work for a row that is removed, or that the cuts of a service take over.
     pub(in crate::engine) fn forget_local(&mut self, id: LocalId) {
         self.inbound.half_set.remove(&id);
         self.cancel_offer(id);
@@ -369,6 +377,7 @@ impl Engine {
         self.outbound.data.remove(id);
         self.lifecycle.unsynced.remove(id);
         self.disk.unnamed.remove(id);
+        // The alarm about access lists that are too long for the log must not go on counting it.
         self.forget_long_lists(id);
     }
 }
