@@ -3,12 +3,15 @@
 //!
 //! These functions need no engine, because the guard for the cuts of a service asks the same questions.
 
-use pickbox_fs::Folder;
+use pickbox_fs::{Folder, Found};
 use pickbox_types::brake::DisplacedVersion;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::rules::Holding;
 
 use crate::index::IndexDb;
+
+/// Names in a directory of packs that are checked for a pack.
+pub(super) const PACKS_MAX: usize = 64;
 
 /// Whether the rule `hold=never` covers a path.
 pub(in crate::engine) fn is_never_held(
@@ -28,7 +31,7 @@ pub(in crate::engine) fn is_in_snapshot(index: &IndexDb, version: DisplacedVersi
     index.snapshots().all().iter().any(|snapshot| snapshot.index >= version.made)
 }
 
-/// Whether a deleted path was an object or a ref of a repository that still has a place for packed ones.
+/// Whether a deleted path was an object or a ref of a repository that still has a file with packed ones.
 ///
 /// `git gc` deletes such files by the thousand after packing them, and loses nothing. If the whole repository is
 /// deleted, the packs go too, and the deletions count. This asks the disk, since the rows of a service only show its
@@ -36,14 +39,22 @@ pub(in crate::engine) fn is_in_snapshot(index: &IndexDb, version: DisplacedVersi
 pub(in crate::engine) fn is_packed_on_disk(folder: &Folder, path: &RelPath) -> bool {
     let Some((parent, name)) = path.split() else { return false };
     let Some((objects, fan_out)) = parent.split() else { return false };
-    // `git gc` deletes both single objects and the old packs that it has merged into a new one. `objects/pack` must
-    // still exist, or `rm -rf .git` would pass as packing. The same goes for `packed-refs` below. Only their existence
-    // is tested, so deleting objects by hand from a repository that stays passes too.
+    // `git gc` deletes both single objects and the old packs that it has merged into a new one. A pack must be left,
+    // or `rm -rf .git/objects/??` would pass as packing. The same goes for `packed-refs` below. Neither is read, so a
+    // deletion by hand passes too if the repository has packed something else.
     if is_loose_object(&fan_out, &name) || is_part_of_pack(&fan_out, &name) {
-        return has_of_git(folder, &objects, "pack");
+        return has_pack(folder, &objects);
     }
     repository_of_refs(&parent)
         .is_some_and(|repository| has_of_git(folder, &repository, "packed-refs"))
+}
+
+/// Whether a directory of objects certainly has a pack. Only a `.pack` has objects; the files beside it are indexes of
+/// it, and `objects/pack` itself exists in every repository.
+fn has_pack(folder: &Folder, objects: &RelPath) -> bool {
+    let packs = Found::from(folder.dir(&objects.join(&Name::made("pack".to_owned()))));
+    let names = packs.and_then(|packs| packs.first_names(PACKS_MAX));
+    names.is_surely(|names| names.iter().any(|name| name.as_bytes().ends_with(b".pack")))
 }
 
 /// The repository whose `refs` contain a directory.
@@ -79,9 +90,34 @@ pub(super) fn is_part_of_pack(directory: &Name, name: &Name) -> bool {
 
 /// Whether one of git's files may be in a directory. A look that fails does not count as absence.
 ///
-/// Callers ask about `objects/pack`, `packed-refs` and `HEAD`, and about `index.lock`, which shows that a git command
-/// is running. After a failed look they go on as if the file were there, so `is_packed_on_disk` then exempts the
-/// deletion.
+/// Callers ask about `packed-refs` and `HEAD`, and about `index.lock`, which shows that a git command is running. After
+/// a failed look they go on as if the file were there, so `is_packed_on_disk` then exempts the deletion of a ref.
 pub(super) fn has_of_git(folder: &Folder, directory: &RelPath, name: &str) -> bool {
     folder.look(&directory.join(&Name::made(name.to_owned()))).may_exist()
+}
+
+#[cfg(test)]
+mod tests {
+    use pickbox_fs::simulated::FileSystem;
+
+    use super::*;
+    use crate::agreed::world::rel;
+
+    /// `git init` makes `objects/pack`, so every repository has that directory.
+    #[test]
+    fn a_deleted_object_is_packed_only_if_a_pack_is_left() {
+        let disk = FileSystem::new();
+        for path in ["folder", "folder/objects", "folder/objects/pack"] {
+            disk.make_dir(path).unwrap();
+        }
+        let folder = disk.folder("folder").unwrap();
+        let deleted =
+            [format!("objects/ab/{:038x}", 1), format!("objects/pack/pack-{:040x}.pack", 1)];
+        let packed = || deleted.each_ref().map(|path| is_packed_on_disk(&folder, &rel(path)));
+        assert_eq!(packed(), [false; 2]);
+        for (ending, has_objects) in [("idx", false), ("pack", true)] {
+            disk.write(&format!("folder/objects/pack/pack-{:040x}.{ending}", 2), b"x").unwrap();
+            assert_eq!(packed(), [has_objects; 2], "{ending}");
+        }
+    }
 }
