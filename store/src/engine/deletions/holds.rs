@@ -331,9 +331,10 @@ impl Engine {
         }
         // A decision starts a new count. With the old one, the next single deletion would be held again.
         self.deletions.held.breaker = Breaker::default();
-        // The count of overwritten bytes is touched only while a hold for lack of room is open. Otherwise the decision
-        // says nothing about the histories. It is not checked that this hold is among the decided ones.
-        if self.deletions.held.open(&self.pending).any(HoldFacts::lacks_room) {
+        // The count of overwritten bytes is touched only if a hold for lack of room is among the decided ones. Any other
+        // decision says nothing about the histories, and a new count would let overwrites pass that are still held.
+        let mut decided = holds.iter().filter_map(|number| self.deletions.held.holds.get(number));
+        if decided.any(HoldFacts::lacks_room) {
             self.overwrites_decided(verdict);
         }
         let mut summaries = holds.iter().filter_map(|number| self.deletions.summaries.get(*number));

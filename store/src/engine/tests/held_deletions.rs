@@ -3,7 +3,9 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use pickbox_types::breaker::HoldRule;
+use pickbox_types::brake::{Brake, HistoryRoom};
+use pickbox_types::breaker::{HoldRule, WINDOW_MS};
+use pickbox_types::level::Level;
 use pickbox_types::observation::{Hint, Sighting};
 use pickbox_types::requests::{Answer, HeldFiles, HoldChoice, Query};
 use pickbox_types::series::{PAUSE_MS, WAIT_MS_MAX};
@@ -968,4 +970,46 @@ fn a_symlink_that_is_deleted_alone_waits_for_a_successor() {
     fleet.pass(1, 1_000);
     fleet.settle();
     assert!(!fleet.hosts[0].path("current").exists());
+}
+
+/// The histories are as full as before, so further overwrites would push old versions out.
+#[test]
+fn approving_deletions_does_not_let_the_overwrites_of_another_hold_go_on() {
+    let mut fleet = Fleet::of(2, Level::RULES);
+    fleet.kill(1);
+    fleet.hosts[1].hold_rule = RULE;
+    fleet.start(1);
+    fleet.settle();
+    let write = |fleet: &mut Fleet, numbers: std::ops::Range<u32>, text: &str| {
+        for number in numbers {
+            fleet.hosts[1].write(&format!("top{number}"), &format!("{text} {number}"));
+        }
+        fleet.converge();
+    };
+    std::fs::create_dir(fleet.hosts[1].path("d")).unwrap();
+    for number in 0..6 {
+        fleet.hosts[1].write(&format!("d/{number}"), &format!("below {number}"));
+    }
+    write(&mut fleet, 0..12, "old");
+    // As the last run would have stored a small history.
+    let count = (Brake::default(), HistoryRoom { bytes: 1 << 30, versions: 8 }, 0_u64);
+    let engine = fleet.hosts[1].engine();
+    engine.set_meta("overwrites", &postcard::to_allocvec(&count).unwrap()).unwrap();
+    engine.load_overwrites().unwrap();
+    let held_files =
+        |fleet: &mut Fleet| held(fleet).iter().map(|line| line.files).collect::<Vec<_>>();
+
+    std::fs::remove_dir_all(fleet.hosts[1].path("d")).unwrap();
+    fleet.converge();
+    fleet.pass(1, WINDOW_MS + 1);
+    write(&mut fleet, 0..10, "overwritten");
+    assert_eq!(held_files(&mut fleet), [6, 2]);
+    decide(&mut fleet, Query::Approve(HoldChoice::One("node2-1".into())));
+    write(&mut fleet, 10..11, "overwritten");
+    assert_eq!(fleet.hosts[0].read("top10"), "old 10");
+    assert_eq!(held_files(&mut fleet), [3]);
+
+    fleet.ask(1, Query::Approve(HoldChoice::All));
+    write(&mut fleet, 11..12, "overwritten");
+    fleet.assert_same();
 }
