@@ -19,7 +19,7 @@ use pickbox_types::reftable;
 use pickbox_types::stat::Stat;
 
 use crate::engine::deletions::exemptions::{
-    has_of_git, is_loose_object, is_part_of_pack, repository_of_refs,
+    PACKS_MAX, has_of_git, is_loose_object, is_part_of_pack, repository_of_refs,
 };
 use crate::engine::deletions::git_paths;
 use crate::engine::deletions::repositories::hash;
@@ -27,9 +27,6 @@ use crate::engine::fatal::Fatal;
 use crate::engine::git::reading::named;
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
-
-/// Names in a directory of packs that are checked for a pack.
-const PACKS_MAX: usize = 64;
 
 impl Engine {
     /// Reads the index of a work tree if a reported path is that index, a part of a split index, or a `.git` that leads
@@ -168,9 +165,8 @@ impl Engine {
             let Some(path) = self.path_of_row(*id)? else { continue };
             // Only a path that has lately left the index was removed by git. After `git rm --cached` the file stays,
             // and a much later deletion of it is a user's.
-            let Some(top) = self.deletions.repositories.given_up_in(&path).cloned() else {
-                continue;
-            };
+            let top = self.deletions.repositories.given_up_in(&path, self.clock.now_ms);
+            let Some(top) = top.cloned() else { continue };
             let is_sound = match sound.get(&top) {
                 Some(is_sound) => *is_sound,
                 None => self.is_sound(&top)?,

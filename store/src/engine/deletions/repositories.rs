@@ -44,11 +44,9 @@ impl Repository {
         let former = std::mem::replace(&mut self.named, named);
         self.given_up.extend(former.into_iter().map(|path| (path, now_ms)));
         let named = &self.named;
-        // A path that is in the index again is no longer git's deletion. An old removal must not excuse a deletion that
-        // somebody makes much later.
-        self.given_up.retain(|path, at_ms| {
-            !named.contains(path) && at_ms.saturating_add(WINDOW_MS) >= now_ms
-        });
+        // A path that is in the index again is no longer git's deletion. Old removals excuse nothing, and would
+        // only take up memory.
+        self.given_up.retain(|path, at_ms| !named.contains(path) && is_recent(*at_ms, now_ms));
     }
 
     fn len(&self) -> usize {
@@ -125,12 +123,19 @@ impl Repositories {
         self.of(path).map(|(top, ..)| top)
     }
 
-    /// The work tree from whose index git removed a path lately. Old removals expire only when the index is read. That
-    /// is done before a large series of deletions is decided, but not before a small one.
-    pub(super) fn given_up_in(&self, path: &RelPath) -> Option<&RelPath> {
+    /// The work tree from whose index git removed a path lately. The age is tested here, because old removals are
+    /// dropped only when the index is read again, which may never happen.
+    pub(super) fn given_up_in(&self, path: &RelPath, now_ms: u64) -> Option<&RelPath> {
         let (top, repository, name) = self.of(path)?;
-        repository.given_up.contains_key(&name).then_some(top)
+        let at_ms = *repository.given_up.get(&name)?;
+        is_recent(at_ms, now_ms).then_some(top)
     }
+}
+
+/// Whether a removal from the index still excuses the deletion of its file. One that somebody makes much later is not
+/// git's.
+fn is_recent(at_ms: u64, now_ms: u64) -> bool {
+    at_ms.saturating_add(WINDOW_MS) >= now_ms
 }
 
 /// The bytes of a path relative to a directory above it.

@@ -3,10 +3,11 @@
 use std::fmt::Write;
 use std::path::PathBuf;
 
+use pickbox_types::breaker::WINDOW_MS;
 use pickbox_types::git_index::index_of;
 use pickbox_types::requests::{Answer, Query};
 
-use super::fleet::{Fleet, share};
+use super::fleet::{Fleet, rel, share};
 use crate::engine::ports::HoldLine;
 
 const COUNT: u64 = 150;
@@ -305,4 +306,26 @@ fn a_checkout_right_after_a_start_is_no_mass_deletion() {
     fleet.converge();
     assert!(held(&mut fleet).is_empty());
     fleet.assert_same();
+}
+
+/// `git rm --cached` leaves the files. No series here is large enough to have the index read again.
+#[test]
+fn files_that_left_the_index_long_ago_are_held() {
+    let mut fleet = Fleet::new(2);
+    repository(&mut fleet);
+    write_index(&mut fleet, 0);
+    fleet.converge();
+    fleet.pass(1, WINDOW_MS + 1);
+    for series in 0..3 {
+        for number in (series..COUNT).step_by(3) {
+            let path = format!("project/src/{number}");
+            std::fs::remove_file(fleet.hosts[1].path(&path)).unwrap();
+            // A walk would report the index too.
+            let gone = fleet.see(1, &rel(&path)).unwrap();
+            fleet.sight(1, gone);
+        }
+        fleet.calm(1);
+        fleet.settle();
+    }
+    assert_eq!(held(&mut fleet).len(), 1);
 }
