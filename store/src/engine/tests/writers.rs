@@ -8,6 +8,8 @@ use pickbox_types::observation::{Hint, Observation, Sighting};
 use pickbox_types::pattern::Pattern;
 use pickbox_types::requests::{Answer, Query};
 use pickbox_types::rules::RuleChange;
+use pickbox_types::services::{LostAction, LostRequest};
+use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 
 use super::durability::cut_power;
 use super::fleet::{Fleet, rel, share};
@@ -126,4 +128,29 @@ fn a_file_counts_as_kept_only_if_no_other_one_had_taken_its_name() {
     assert!(!fs::read_dir(changes).into_iter().flatten().any(has_list));
     fleet.converge();
     assert_eq!(fleet.hosts[0].read("rescued"), "first");
+}
+
+/// Without the alarm, the records of lost turns expire.
+#[test]
+fn sets_that_cannot_be_opened_do_not_count_as_dealt_with() {
+    let mut fleet = app("agreed");
+    fleet.hosts[1].write("app/f", "stray");
+    fleet.converge();
+    let sets = fleet.hosts[1].state().join("discarded/writer");
+    let engine = fleet.hosts[1].engine();
+    let request = LostRequest { directory: rel("app"), action: LostAction::List };
+    let report = || (engine.set_aside_alarm().is_some(), engine.review_sets(&request).ok());
+    assert_eq!(report(), (true, Some(1)));
+
+    let own = capabilities(None).unwrap();
+    fs::set_permissions(&sets, fs::Permissions::from_mode(0o000)).unwrap();
+    // Capabilities belong to the thread. Without them, permissions bind root too.
+    set_capabilities(None, CapabilitySets { effective: CapabilitySet::empty(), ..own }).unwrap();
+    let while_closed = report();
+    set_capabilities(None, own).unwrap();
+    fs::set_permissions(&sets, fs::Permissions::from_mode(0o700)).unwrap();
+    assert_eq!(while_closed, (true, None));
+
+    fs::remove_dir_all(&sets).unwrap();
+    assert_eq!(report(), (false, Some(0)));
 }

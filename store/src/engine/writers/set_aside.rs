@@ -272,18 +272,24 @@ impl Engine {
     }
 
     /// The directory of the sets, if there is one. It is on the folder's mount if the state directory is not, since
-    /// hard links cannot cross mounts. One that cannot be opened counts as absent.
-    fn existing_sets(&self) -> Option<Dir> {
-        let state = self.disk.state.dir().ok()?;
-        let mut tops = [&state].into_iter().chain(self.disk.state.near().map(|(near, _)| near));
-        tops.find_map(|top| top.open_dir(&made(DISCARDED)).ok()?.open_dir(&made(SETS)).ok())
+    /// hard links cannot cross mounts.
+    fn existing_sets(&self) -> Found<Dir> {
+        let sets_in = |top: &Dir| {
+            Found::from(
+                top.open_dir(&made(DISCARDED)).and_then(|above| above.open_dir(&made(SETS))),
+            )
+        };
+        let in_state = Found::from(self.disk.state.dir()).and_then(|state| sets_in(&state));
+        let near = self.disk.state.near().map_or(Found::Absent, |(near, _)| sets_in(near));
+        // It is absent only if both places are known to lack it.
+        if in_state.surely_exists() || !near.may_exist() { in_state } else { near }
     }
 
     /// Counts the changes in the directory of a service that are listed in sets which are a problem, and discards their
     /// files if the request says so. A set stays, with its whole list, for as long as it has anything else that is a
     /// problem.
     pub(in crate::engine) fn review_sets(&self, request: &LostRequest) -> Result<u64, FolderError> {
-        let Some(sets) = self.existing_sets() else { return Ok(0) };
+        let Some(sets) = self.existing_sets().known()? else { return Ok(0) };
         let services = self.index.services().all();
         // Whether a line is a problem only through its kept file. In a service only contents count, except for a
         // database that is still to be kept.
@@ -315,15 +321,26 @@ impl Engine {
 
     /// The alarm that lasts until the admin has removed the sets.
     pub(in crate::engine) fn set_aside_alarm(&self) -> Option<Alarm> {
-        let sets = self.existing_sets()?;
+        let place = self.set_aside_path();
+        let place = place.display();
+        let sets = match self.existing_sets().known() {
+            Ok(sets) => sets?,
+            // It may have the only copies of files. Without an alarm, the records of lost turns would expire too.
+            Err(error) => {
+                let text = format!(
+                    "changes on {} may have been set aside, but {place} cannot be opened there ({error}): make it \
+                     readable for the daemon",
+                    self.name
+                );
+                return Some(Alarm::new(ProblemKind::SetAside, text));
+            }
+        };
         // At most `KEPT_WITHOUT_CONTENTS` sets are harmless, so one more name finds a problem if there is any. A
         // directory that opens but cannot be listed counts as one.
         let some = sets.first_names(KEPT_WITHOUT_CONTENTS + 1);
         if !some.may_be(|names| names.iter().any(|set| !lacks_contents(set))) {
             return None;
         }
-        let place = self.set_aside_path();
-        let place = place.display();
         let remedy = match self.lost_turn_advice() {
             Some(advice) => format!("{advice}. The single files are in {place} there"),
             None => format!(": copy what you need from {place} there, then delete it"),
