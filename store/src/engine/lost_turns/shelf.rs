@@ -39,7 +39,8 @@ impl TurnShelf {
         Found::from(discarded.open_dir(&Name::made(PLACE.to_owned()))).map(Self)
     }
 
-    /// The complete records, the oldest first.
+    /// The complete records, the oldest first. One that cannot be opened is an error, or an export could take an older
+    /// one for the last.
     pub(in crate::engine) fn turns(&self) -> Result<Vec<LostTurn>, FolderError> {
         let mut all = Vec::new();
         for name in names(&self.0)? {
@@ -83,8 +84,11 @@ impl TurnShelf {
         listing: DirectoryListing,
         turn: &LostTurn,
     ) -> Result<(), Box<dyn Error>> {
-        // If any former record cannot be read, this one is not made. The changed files are still set aside one by one.
-        let mut former = self.turns()?;
+        // A former record that cannot be read must not prevent this one, which can be made only now. It stays, and does
+        // not count towards the limit: its service is unknown, and it may be the only copy of lost writes.
+        let all = names(&self.0)?;
+        let mut former: Vec<_> = all.iter().filter_map(|name| self.turn(name).ok()?).collect();
+        former.sort_by_key(|old| old.token);
         // The limit is for each service, so that one that fails often does not push out the records of others.
         former.retain(|old| old.directory == turn.directory);
         // This makes room for one more record, and clears what a crash has left of this one. The limit holds even if a
@@ -119,5 +123,49 @@ impl TurnShelf {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pickbox_fs::simulated::FileSystem;
+    use pickbox_types::record::Attributes;
+    use pickbox_types::stat::Stat;
+
+    use super::*;
+    use crate::agreed::world::rel;
+    use crate::engine::lost_turns::EntryFacts;
+
+    /// A host whose entries all differ from the log.
+    struct AllChanged;
+
+    impl EntryView for AllChanged {
+        fn facts(&mut self, _: &RelPath, _: &Stat) -> Result<Option<EntryFacts>, Fatal> {
+            Ok(Some(EntryFacts { attributes: Attributes::default(), logged: None }))
+        }
+    }
+
+    #[test]
+    fn an_unreadable_record_stays_and_does_not_prevent_the_next() {
+        let disk = FileSystem::new();
+        for path in ["discarded", "folder", "folder/app"] {
+            disk.make_dir(path).unwrap();
+        }
+        disk.write("folder/app/data", b"unsent").unwrap();
+        let folder = disk.folder("folder").unwrap();
+        let shelf = TurnShelf::create(disk.folder("discarded").unwrap().root()).unwrap();
+        let record = |token| {
+            shelf.record(&folder, &rel("app"), Index::new(token), 0, &mut AllChanged).unwrap()
+        };
+        record(1).unwrap();
+        // A directory in place of the file cannot be opened for reading.
+        disk.rename("discarded/turns/1/turn", "saved").unwrap();
+        disk.make_dir("discarded/turns/1/turn").unwrap();
+        record(2).unwrap();
+        assert!(shelf.turns().is_err(), "a list without it could pass for complete");
+        disk.remove_dir("discarded/turns/1/turn").unwrap();
+        disk.rename("saved", "discarded/turns/1/turn").unwrap();
+        let tokens: Vec<_> = shelf.turns().unwrap().iter().map(|turn| turn.token.get()).collect();
+        assert_eq!(tokens, [1, 2]);
     }
 }
