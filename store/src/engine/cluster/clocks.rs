@@ -90,11 +90,11 @@ impl Engine {
         let mut clocks = vec![(self.me, 0)];
         clocks.extend(told.filter_map(|(id, apart)| Some((id, apart?))));
         let off = off(&clocks);
-        let Some((_, first)) = off.first() else { return Vec::new() };
-        // No majority agrees, so no single host can be named. `first` is then this node's own clock, so the text gives
-        // the largest distance from that.
+        // No majority agrees, so no single host can be named. The text gives the distance between the earliest and the
+        // latest clock, which is the same on every host.
         if off.len() == clocks.len() {
-            let far = off.iter().map(|(_, one)| one.abs_diff(*first)).max().unwrap_or_default();
+            let earliest = off.iter().map(|(_, ms)| *ms).min().unwrap_or_default();
+            let far = off.iter().map(|(_, ms)| ms.abs_diff(earliest)).max().unwrap_or_default();
             let text = format!(
                 "the clocks of the hosts are {} apart: correct them, and enable time \
                  synchronization on every host (`timedatectl set-ntp true`)",

@@ -1127,3 +1127,17 @@ fn a_save_by_a_rename_after_a_power_cut_is_an_edit() {
     fleet.converge();
     assert_eq!(fleet.hosts[0].read("file"), "new");
 }
+
+#[test]
+fn without_a_majority_of_clocks_each_host_tells_the_whole_spread() {
+    let mut fleet = Fleet::new(3);
+    for (host, hours) in fleet.hosts.iter_mut().zip([0, 1, -1]) {
+        host.engine().clock.ahead = hours * 3_600_000;
+    }
+    for host in 0..3 {
+        let Answer::Cluster(status, _) = fleet.ask(host, Query::Cluster) else { panic!() };
+        let alarm = "the clocks of the hosts are 2 hours apart";
+        let alarms = status.alarms;
+        assert!(alarms.iter().any(|told| told.text.starts_with(alarm)), "{host}: {alarms:?}");
+    }
+}
