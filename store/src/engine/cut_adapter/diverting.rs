@@ -9,6 +9,8 @@
 //! client with the lock's token has written, or a scrub has found corrupt, is placed; cuts wait for that, or they would
 //! undo it.
 
+use std::collections::BTreeSet;
+
 use pickbox_types::cuts::CutMode;
 use pickbox_types::cuts::doubts::QUEUE_MS;
 use pickbox_types::cuts::marks::{CutMark, CutMarks, Suspicion};
@@ -22,6 +24,7 @@ use pickbox_types::services::{ServiceAction, TurnReport};
 use pickbox_types::stat::{Kind, Stat};
 
 use crate::agreed::Touched;
+use crate::engine::clients::explain::PendingItem;
 use crate::engine::cuts::{CutEvent, known_names_in};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
@@ -64,13 +67,44 @@ impl Engine {
     }
 
     /// Whether a queued row has to wait, because its directory is about to get cuts again. The first of them will carry
-    /// it.
-    pub(in crate::engine) fn waits_for_cuts(&self, id: LocalId) -> Result<bool, Fatal> {
+    /// it. The rows in `needed` do not wait: they are those of [`Self::rows_needed_for_cuts`].
+    pub(in crate::engine) fn waits_for_cuts(
+        &self,
+        id: LocalId,
+        needed: &BTreeSet<LocalId>,
+    ) -> Result<bool, Fatal> {
         let returning = self.cuts.returning();
         Ok(!returning.is_empty()
+            && !needed.contains(&id)
             && self
                 .path_of_row(id)?
                 .is_some_and(|path| returning.iter().any(|directory| path.is_within(directory))))
+    }
+
+    /// The rows that have to be sent before a directory can get cuts again. Cuts begin only when the folder has all
+    /// files of the log, and a change of this disk can be in the way of one, as after a client's write to the same path.
+    /// If that change, or one that it waits for, waited for a cut, the service would never send anything again.
+    pub(in crate::engine) fn rows_needed_for_cuts(&self) -> Result<BTreeSet<LocalId>, Fatal> {
+        let mut needed = BTreeSet::new();
+        if self.cuts.returning().is_empty() {
+            return Ok(needed);
+        }
+        let mut open: Vec<_> =
+            self.inbound.stuck.iter().map(|(file, _)| PendingItem::File(file)).collect();
+        for (_, file) in self.inbound.outdated.all() {
+            open.extend(self.row_of(file)?.map(PendingItem::Row));
+        }
+        // Each stuck file is a start, so only rows have to be followed. Each is followed once, which ends a cycle.
+        while let Some(item) = open.pop() {
+            if let PendingItem::Row(id) = item
+                && !needed.insert(id)
+            {
+                continue;
+            }
+            let (_, awaited) = self.awaited_by(item)?;
+            open.extend(awaited.into_iter().filter(|next| matches!(next, PendingItem::Row(_))));
+        }
+        Ok(needed)
     }
 
     /// Turns a sighting in a directory with cuts into marks. Returns any other.

@@ -134,6 +134,8 @@ impl Switch {
             // A service that has not had cuts relies on none, and may never get them.
             CutMode::Off => standing.has_had_cuts && standing.is_whole,
             // The service had cuts until the fallback. Once that ends, its files may be ones that it cannot carry.
+            // So they wait even while the folder lacks a file, as during the scan after a restart. The engine lets
+            // just those pass that such a file waits for (`rows_needed_for_cuts`).
             CutMode::Failed => true,
         };
         // Unless cuts are wanted, none would come, and the files would wait for ever.

@@ -216,6 +216,7 @@ impl Engine {
         // other files, and the cuts, which decide whose rows are sent singly.
         self.begin_commit_order();
         self.step_cuts(CutEvent::BeforeFiles)?;
+        draft.needed_for_cuts = self.rows_needed_for_cuts()?;
         // Edited ignore files head each batch, because the rows that their rules would ignore wait for them: a secret
         // must not be sent ahead of its rule. `rules_to_come` are those rules.
         let edited_rules = self.edited_rules();
@@ -261,7 +262,7 @@ impl Engine {
                 self.pending.note_blocker(id, Blocker::LargeFile(Some(first)));
                 continue;
             }
-            let drafted = if self.waits_for_cuts(id)? {
+            let drafted = if self.waits_for_cuts(id, &draft.needed_for_cuts)? {
                 // Its service has sent single files for a time, and is about to get cuts again. The first cut carries
                 // this row; sent alone, it would mix two moments of the service.
                 Drafted::Blocked(Blocker::Cuts)

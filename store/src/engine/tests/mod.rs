@@ -22,6 +22,7 @@ mod durability;
 mod endless_writers;
 mod existing_files;
 mod explanations;
+mod fallbacks;
 mod file_kinds;
 mod file_order;
 mod files;

@@ -41,6 +41,8 @@ pub(super) struct Draft {
     /// The rows that blocked large files need. No rule of order holds these back, since such rules wait for large
     /// files.
     pub(super) needed_by_offers: BTreeSet<LocalId>,
+    /// The rows that do not wait for the next cut of their service, because that cut waits for them.
+    pub(super) needed_for_cuts: BTreeSet<LocalId>,
     /// A cache of which rows need which others.
     pub(super) needs: Needs,
     /// Whether it takes a lock. The position of its entry becomes the lock's token, so it cannot take a second one.
