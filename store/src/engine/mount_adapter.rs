@@ -53,6 +53,7 @@ impl Engine {
         // log or by rows that are not complete yet.
         // Nothing is lost by waiting: both lists keep their items until they are taken.
         if self.is_live() && !self.is_recovering() {
+            // Versions that were overwritten in an earlier run, which may have ended before it had fetched them again.
             for content in self.mounts.saves.take_unchecked() {
                 self.fetch_overwritten(content)?;
                 // With its note, a version that the history drops later for space would be fetched at the next start.
@@ -101,6 +102,8 @@ impl Engine {
 
     /// The mount points and subvolumes below the top of the folder.
     pub(super) fn mount_points(&mut self) -> BTreeSet<RelPath> {
+        // A poll would miss a mount point that has moved with a directory above it, since the kernel reports no change
+        // for that.
         let changes = self.mounts.refresh(&self.disk.folder);
         self.follow_mounts(changes);
         // A subvolume is in no mount table, so it is known only from the watcher's report. That may be older than an
@@ -127,7 +130,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether a mount at this path hides replicated files.
+    /// Whether a mount at this path hides replicated files. An empty file, or a directory with nothing but its ignore
+    /// file, is a mere mount point: that is how each host gets a volume of its own.
     pub(super) fn would_hide_files(&mut self, point: &RelPath) -> Result<bool, Fatal> {
         Ok(self.covered_at(point)?.is_hidden())
     }
@@ -202,6 +206,8 @@ impl Engine {
             Ok(target)
         };
         let top = || self.disk.folder.path().map(|top| top.as_os_str().as_bytes().to_vec());
+        // With `true`, a link at the end of the path is followed too. `top` is the absolute path of the folder, for
+        // targets that are absolute or lead above it.
         match follow((path, true), target_at, top) {
             Ok(followed) => places.push(followed.path),
             // A link that leaves the folder may come back into it anywhere, so every mount counts.
@@ -250,6 +256,8 @@ impl Engine {
                 log::warn!("event=old_version_written content={content}");
                 self.claim_file(kept)?;
             }
+            // The history keeps the file, and hands it over again in the next pass. It gives up only if the file is
+            // deleted, or on another mount than the quarantine.
             Err(error) if self.may_log() => log::warn!("event=history_failed error=\"{error}\""),
             Err(_) => {}
         }
@@ -262,7 +270,9 @@ impl Engine {
         if self.disk.history.has(content) {
             return Ok(());
         }
+        // This only has the contents of snapshots checked again, since one of them may need it.
         self.object_was_corrupt(content)?;
+        // This fetches it, if a listed version names it.
         self.version_damaged(content)
     }
 
@@ -277,6 +287,8 @@ impl Engine {
         for &save in &unwatched {
             let Some(id) = self.row_of_save(save)? else { continue };
             let Some(row) = self.row(id)? else { continue };
+            // After a failure the file is not watched in this run. Further saves stay in it, but only a scan finds
+            // them.
             if let Ok(dir) = self.dir(row.parent)
                 && let Ok(file) = dir.open_read(&row.name)
             {

@@ -51,6 +51,7 @@ impl Engine {
         )) = query
         else {
             // An empty draft (a file that a client fills before it commits it) reads nothing from the log.
+            // `begin_draft` checks the free space itself.
             return matches!(query, Query::File(FileQuery::Draft { from: None, .. }));
         };
         *index <= self.index.position().index
@@ -119,8 +120,11 @@ impl Engine {
             FileQuery::Draft { from, announced_bytes } => {
                 self.begin_draft(request, from, announced_bytes)?;
             }
+            // It may name old versions, whose bytes have to be gathered first.
             FileQuery::Transact(asked) => self.bring_back(request, asked)?,
             FileQuery::Lock { path, ttl_ms, .. } => self.lock_after_read(request, path, ttl_ms),
+            // Claims the key of a job for `pickbox once`. Proposed without a confirmed majority, the claim could commit
+            // after its client has gone, and no host would run the job.
             FileQuery::Once(_) => self.claim_request(request)?,
             FileQuery::Past(query) => self.past_request(request, query)?,
             query => (request.reply)(Answer::File(self.read_file(&query)?)),
@@ -161,16 +165,20 @@ impl Engine {
                 return self.answer_service_request(request);
             }
             Query::Forget(..) => return self.forget_request(request),
+            // Takes a hook off the agreed list of hooks. A stale list would give a false `NotFound`.
             Query::ForgetHook(hook) => {
                 self.forget_hook(hook.clone(), request);
                 return Ok(());
             }
+            // Ends a conflict. A stale node might not know the conflict, or name versions that the log then refuses.
             Query::Resolve { .. } => return self.resolve(request),
             // A change needs a certain level (the features that all members have), and another node may have raised
             // that a moment ago.
             Query::Rules | Query::ChangeRules(_) | Query::Mirrors(_) => {
                 return self.answer_list_request(request);
             }
+            // Both ask all members, for their versions or their clocks. A stale list would miss one that has just
+            // joined.
             Query::RaiseLevel | Query::CompareClocks => {
                 return self.request_cluster_status(request);
             }

@@ -27,10 +27,12 @@ pub(in crate::engine) const WATCHES_MAX: usize = 4_096;
 /// The version that a change left at its path.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct NewVersion {
+    /// The entry since which the path holds just this.
     pub(super) version: Index,
     pub(super) body: Body,
     pub(super) mode: u16,
     pub(super) mtime: Time,
+    /// The node that made the content. After a rename, that need not be the one that made the change.
     pub(super) author: NodeId,
 }
 
@@ -42,12 +44,13 @@ pub(super) struct PathChange {
     pub(super) from: Option<RelPath>,
     /// `None` after a deletion.
     pub(super) there: Option<NewVersion>,
+    /// The node that made this change.
     pub(super) by: NodeId,
 }
 
 impl PathChange {
     /// The change that clients are told of. `None` if they would see no difference, or if the path is too long to be
-    /// named.
+    /// named. No client can follow such a path, and the change is not reported at `from` either.
     fn of(touched: &Touched, index: Index, by: NodeId) -> Option<Self> {
         let Touched { path, from, since, before, after, .. } = touched;
         let path = path.clone()?;
@@ -80,7 +83,8 @@ impl PathChange {
     }
 }
 
-/// The properties of a record whose change is reported.
+/// The properties of a record whose change is reported. `made` is the entry that made the content, by which clients
+/// name the version. It counts even if the bytes are the same.
 fn seen(record: &Record) -> impl PartialEq + use<'_> {
     let Record { parent, name, body, attributes, .. } = record;
     (parent, name, body, record.made(), attributes)
