@@ -274,14 +274,21 @@ impl Engine {
     /// Writes the journal. If the disk is full, the rest waits in the buffer, and so do the actions that need it
     /// written.
     pub(super) fn flush_journal(&mut self) -> Result<(), Fatal> {
-        // A *pin* keeps a file ignored after its directory has moved. Pins are saved before the rows that rely on them,
-        // or a restart would find the moved directory without them and send its ignored files. If saving fails, that is
-        // logged and tried again soon, but the rows are written all the same.
         self.save_pins();
-        match self.rows.write_notes() {
+        match self.write_notes() {
             Err(error) if !is_full(&error) => Err(error.into()),
             _ => Ok(()),
         }
+    }
+
+    /// Writes the notes of the journal, after the new *pins*, which keep files ignored whose directory has moved.
+    /// Otherwise a restart would find the moved directory without them, and send those files. While the pins cannot be
+    /// written, the notes wait as on a full disk.
+    pub(super) fn write_notes(&mut self) -> std::io::Result<()> {
+        if !self.save_new_pins() {
+            return Err(std::io::ErrorKind::StorageFull.into());
+        }
+        self.rows.write_notes()
     }
 }
 

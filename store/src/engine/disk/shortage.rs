@@ -18,12 +18,12 @@ impl Engine {
     /// Whether the disk is too full to write to it. Asks the file system, which takes about a microsecond.
     pub fn is_short_of_space(&mut self) -> bool {
         let free = self.room();
-        // The disk also counts as full while it refuses the journal's notes, or the small contents that no longer fit
-        // into memory. Each call retries those writes. `write_notes` succeeds only when no note is left, so
-        // `is_journal_written` is only defensive. Free space does not show a quota. Going on then would pile up notes
-        // and contents in memory without bound.
+        // The disk also counts as full while it refuses the journal's notes, the pins of ignored files that they rely
+        // on, or the small contents that no longer fit into memory. Each call retries those writes. `write_notes`
+        // succeeds only when no note is left, so `is_journal_written` is only defensive. Free space does not show a
+        // quota. Going on then would pile up notes and contents in memory without bound.
         let short = self.disk.space.is_too_little(free)
-            || self.rows.write_notes().is_err()
+            || self.write_notes().is_err()
             || !self.is_journal_written()
             || !self.fits_incoming();
         if short != self.disk.space.is_short() {
@@ -78,7 +78,7 @@ impl Engine {
         // arrive are not placed now, so they would fill the memory. The log keeps them meanwhile, since a full disk
         // gets no checkpoint.
         self.is_live()
-            && self.rows.write_notes().is_ok()
+            && self.write_notes().is_ok()
             && !self.index.needs_disk()
             && self.inbound.incoming.total < RESERVE_INCOMING_BYTES
     }

@@ -345,6 +345,8 @@ impl Engine {
         // Before the first file is compared: the log may have removed the rules that kept files of an adopted folder on
         // this host.
         self.keep_former_rules(LocalId::ROOT)?;
+        // The replay may have brought the lines that ignored files in a directory that the last run was moving.
+        self.finish_interrupted_move()?;
         self.search_after_pin_loss()?;
         // The watcher walks the folder at its start. Its sightings waited until now.
         self.compare_all()

@@ -1,6 +1,7 @@
 //! An ignored file stays on its host and in its place, whatever happens to the directories above it.
 
 mod failed_listings;
+mod failed_writes;
 mod following;
 mod leaving_the_tree;
 mod unknown_rules;

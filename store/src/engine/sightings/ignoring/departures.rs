@@ -25,7 +25,7 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use super::gaps::Unsearched;
-use super::lost_pins::Suspicion;
+use super::lost_pins::{Lost, Suspicion};
 use super::undecodable::is_new_file;
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::departed::{FORMER_PATHS_MAX, FormerPath};
@@ -545,9 +545,10 @@ impl Engine {
     }
 
     /// Searches the directory that the former run moved just before it was killed. Otherwise its ignored files would
-    /// have no pins, and be sent.
-    pub(super) fn finish_interrupted_move(&mut self) -> Result<(), Fatal> {
-        let Some((key, path)) = self.sightings.ignoring.departures.interrupted.take() else {
+    /// have no pins, and be sent. A start calls it twice: with the rules of the last checkpoint, and again when it has
+    /// replayed the log, which may have added lines since.
+    pub(in crate::engine) fn finish_interrupted_move(&mut self) -> Result<(), Fatal> {
+        let Some((key, path)) = self.sightings.ignoring.departures.interrupted.clone() else {
             return Ok(());
         };
         let Some(id) = self.row_of_directory(key)? else { return Ok(()) };
@@ -562,6 +563,12 @@ impl Engine {
         // The journal has intents only for the engine's own moves.
         self.directory_has_path(id, MovedBy::Log)?;
         self.save_pins();
+        // This start removes the journal with the intent, so a further one could not repeat the search. A loss that is
+        // noted already has its own search, and may be the greater one.
+        if !self.save_new_pins() && self.sightings.ignoring.loss.is_none() {
+            self.note_pin_loss(Lost::Rows)?;
+            self.load_pin_loss()?;
+        }
         Ok(())
     }
 }

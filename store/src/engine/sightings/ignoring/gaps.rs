@@ -82,6 +82,11 @@ impl Gaps {
         self.all.iter().any(|rest| rest.pinning == Pinning::Unvouched)
     }
 
+    /// Whether the file may lack a gap. The search after a loss of the pins is noted in the index instead.
+    pub(super) fn has_unsaved(&self) -> bool {
+        self.is_unsaved && self.all.iter().any(|rest| rest.pinning != Pinning::Unvouched)
+    }
+
     /// Keeps what is left of a search, if anything is.
     pub(super) fn keep(&mut self, rest: Unsearched) {
         if !rest.gaps.is_empty() {
@@ -103,8 +108,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Writes the gaps if they changed. A failure is repeated by the next call. The rows do not wait for that, so until
-    /// then the gaps hold only while this run lasts.
+    /// Writes the gaps if they changed. After a failure, the next call tries again.
     pub(super) fn save_gaps(&mut self) {
         let gaps = &self.sightings.ignoring.gaps;
         if !gaps.is_unsaved {

@@ -94,8 +94,20 @@ impl Engine {
         })
     }
 
-    /// Writes the pins if they changed, before the journal has the rows that rely on them. A failure is repeated by the
-    /// next check. The journal does not wait for that, so until then the new pins hold only while this run lasts.
+    /// Writes the pins and gaps if there are new ones; false if a restart would still lose some. Pins and homes that
+    /// have ended do not count: they release no file, and must not stop the writer of a service on a full disk.
+    pub(in crate::engine) fn save_new_pins(&mut self) -> bool {
+        let has_new = |engine: &Self| {
+            let ignoring = &engine.sightings.ignoring;
+            ignoring.pins.has_unsaved_names() || ignoring.gaps.has_unsaved()
+        };
+        if has_new(self) {
+            self.save_pins();
+        }
+        !has_new(self)
+    }
+
+    /// Writes the pins if they changed. After a failure, the next check tries again.
     pub(in crate::engine) fn save_pins(&mut self) {
         let pins = &self.sightings.ignoring.pins;
         if !pins.is_unsaved() {

@@ -175,6 +175,9 @@ pub(super) struct Pins {
     paths: PinPaths,
     #[serde(skip)]
     is_unsaved: bool,
+    /// Whether a name was pinned since the last write.
+    #[serde(skip)]
+    has_unsaved_names: bool,
 }
 
 /// The paths of the directories that have pins.
@@ -185,8 +188,13 @@ impl Pins {
         self.is_unsaved
     }
 
+    pub(super) fn has_unsaved_names(&self) -> bool {
+        self.has_unsaved_names
+    }
+
     pub(super) fn mark_saved(&mut self) {
         self.is_unsaved = false;
+        self.has_unsaved_names = false;
     }
 
     pub(super) fn mark_unsaved(&mut self) {
@@ -233,6 +241,7 @@ impl Pins {
         if !is_ignore_file(&name) {
             self.names.entry(directory).or_default().insert(name, pin);
             self.is_unsaved = true;
+            self.has_unsaved_names = true;
         }
     }
 
