@@ -4,6 +4,7 @@ mod failed_listings;
 mod failed_writes;
 mod following;
 mod leaving_the_tree;
+mod lost_lines;
 mod unknown_rules;
 
 use std::fs;

@@ -11,7 +11,7 @@ use pickbox_types::ignored::{Ignored, Rules};
 use pickbox_types::name::RelPath;
 use serde::{Deserialize, Serialize};
 
-use crate::engine::sightings::ignoring::pins::DirectoryKey;
+use crate::engine::sightings::ignoring::pins::{DirectoryKey, RuleEdit};
 
 /// The most directories that have left their paths and are not found yet. Deleted ones never are, so the memory needs a
 /// bound. Beyond it, the one with the lowest inode number is forgotten, and gets no pins if it turns up.
@@ -82,12 +82,16 @@ pub(super) struct Departures {
 }
 
 impl Departures {
-    /// Forgets the former rules, because they were changed deliberately. They would keep back files that the edit
-    /// releases. This is not limited to the edited file: any directory that has left its path and is not found yet gets
-    /// no pins afterwards.
-    pub(super) fn clear(&mut self) {
-        self.departed.clear();
-        self.recent.clear();
+    /// Makes a deliberate edit in the former rules too, or they would keep back the files that it releases. The lines
+    /// that it leaves go on protecting their files.
+    pub(super) fn take_edit(&mut self, edit: &RuleEdit) {
+        // Thousands of directories may share one set of rules, and must not get a copy each.
+        let mut edited = BTreeMap::new();
+        let recent = self.recent.iter_mut().map(|(_, from, ..)| from);
+        for former in self.departed.values_mut().chain(recent) {
+            let shared = edited.entry(Arc::as_ptr(&former.rules));
+            former.rules = shared.or_insert_with(|| edit.applied_to(&former.rules)).clone();
+        }
     }
 
     /// Notes the path that a directory leaves. If it has not been searched since it left an earlier one, that one

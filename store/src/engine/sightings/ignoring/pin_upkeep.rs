@@ -248,9 +248,12 @@ impl Engine {
 
     /// Ends the pins whose rule an edit takes back, except those with `unignore=never`.
     pub(super) fn release_pins(&mut self, edit: &RuleEdit) -> Result<(), Fatal> {
-        // Searches by the former rules would pin the released files again. This drops the former paths of all
-        // directories that are not found again yet, also of those that the edit does not concern.
-        self.sightings.ignoring.departures.clear();
+        // A directory that is not found again yet is searched by its former rules, which would pin the released files.
+        // But only those rules know the files that `unignore=never` keeps. With that rule they stay, and the other
+        // files are pinned too, until the admin decides.
+        if !self.index.rules().has(&Assignment::Unignore(Unignoring::Never)) {
+            self.sightings.ignoring.departures.take_edit(edit);
+        }
         self.unpin(|pin, path, unignore| {
             // The edit must remove the line that ignored the file at its former path, or one for its present path.
             unignore != Unignoring::Never && pin.is_released_by(edit, path)

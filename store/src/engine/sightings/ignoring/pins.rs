@@ -70,14 +70,32 @@ pub(super) struct RuleEdit {
     /// Its rules before and after, for paths relative to that directory.
     old: Ignored,
     new: Ignored,
+    /// The rules of `old` and `new` by themselves.
+    versions: [Arc<Rules>; 2],
     /// The log entry that made the change.
     at: Index,
 }
 
 impl RuleEdit {
-    pub(super) fn new(directory: RelPath, [old, new]: [Arc<Rules>; 2], at: Index) -> Self {
-        let alone = |rules| Ignored::new([(RelPath::root(), rules)].into());
-        Self { directory, old: alone(old), new: alone(new), at }
+    pub(super) fn new(directory: RelPath, versions: [Arc<Rules>; 2], at: Index) -> Self {
+        let [old, new] =
+            versions.clone().map(|rules| Ignored::new([(RelPath::root(), rules)].into()));
+        Self { directory, old, new, versions, at }
+    }
+
+    /// The rules of an earlier time, with this edit. They stay as they are unless they have the version that was
+    /// edited: another one may have lines that were lost, and that nobody has taken back.
+    pub(super) fn applied_to(&self, former: &Arc<Ignored>) -> Arc<Ignored> {
+        let [old, new] = &self.versions;
+        // If its directory has moved since, the file is known by its parsed rules, which all sets of rules share.
+        let edited = former.files().find(|(directory, rules)| {
+            std::ptr::eq(*rules, Arc::as_ptr(old))
+                || (**directory == self.directory && **rules == **old)
+        });
+        match edited {
+            Some((directory, _)) => Arc::new(former.with_file(directory.clone(), new.clone())),
+            None => former.clone(),
+        }
     }
 
     /// Whether a path was ignored by the old rules and is not by the new ones, if the file is in `directory`.

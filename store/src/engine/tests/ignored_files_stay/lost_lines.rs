@@ -1,0 +1,31 @@
+//! What becomes of ignored files when their ignore file changes.
+
+use std::fs;
+
+use super::{
+    BY_PATH, Fleet, KEY, Level, Pace, TOP_RULES, is_in_log, pair_at, run, set_rule, share, site_on,
+};
+
+fn site() -> Fleet {
+    site_on(pair_at(Level::UNTRACK), BY_PATH)
+}
+
+#[test]
+fn an_edit_while_a_directory_is_outside_the_folder_releases_only_what_it_takes_back() {
+    for (rules, unignore, is_sent) in [
+        ("/site/config/key\n*.o\n", None, false),
+        ("*.o\n", None, true),
+        ("*.o\n", Some("unignore=never"), false),
+    ] {
+        let mut fleet = site();
+        fs::remove_file(fleet.hosts[1].path(KEY)).unwrap();
+        if let Some(unignore) = unignore {
+            set_rule(&mut fleet, "key", unignore);
+        }
+        run(&mut fleet, Pace::StepByStep, &["mv site ../outside"]);
+        share(&mut fleet, 0, TOP_RULES, rules);
+        run(&mut fleet, Pace::StepByStep, &["mv ../outside www"]);
+        assert!(is_in_log(&mut fleet, "www/config/shared"));
+        assert_eq!(is_in_log(&mut fleet, "www/config/key"), is_sent, "{rules} {unignore:?}");
+    }
+}
