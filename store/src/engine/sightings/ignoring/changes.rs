@@ -97,8 +97,9 @@ impl Engine {
         touch: &Touched,
     ) -> Result<Vec<(FileId, RuleChange)>, Fatal> {
         let former = self.sightings.ignoring.files.get(&touch.id).cloned();
-        // `take_rules` does nothing for a directory or symlink with that name, so any former rules of the record stay.
-        match touch.after.as_ref().filter(|after| is_ignore_file(&after.name)) {
+        // A record that has become a symlink or directory loses its rules, as by a deletion. A host that loads the
+        // whole state finds none in it, and all hosts need the same rules.
+        match touch.after.as_ref().filter(|after| has_rules(after)) {
             Some(after) => {
                 let op = change.ops.get(touch.op);
                 let inline = op.and_then(|op| op.bytes_of(&after.body));

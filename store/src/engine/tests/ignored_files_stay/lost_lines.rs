@@ -3,7 +3,8 @@
 use std::fs;
 
 use super::{
-    BY_PATH, Fleet, KEY, Level, Pace, TOP_RULES, is_in_log, pair_at, run, set_rule, share, site_on,
+    BY_PATH, Fleet, KEY, Level, Pace, TOP_RULES, is_in_log, pair_at, run, secrets, set_rule, share,
+    site_on,
 };
 
 fn site() -> Fleet {
@@ -27,5 +28,19 @@ fn an_edit_while_a_directory_is_outside_the_folder_releases_only_what_it_takes_b
         run(&mut fleet, Pace::StepByStep, &["mv ../outside www"]);
         assert!(is_in_log(&mut fleet, "www/config/shared"));
         assert_eq!(is_in_log(&mut fleet, "www/config/key"), is_sent, "{rules} {unignore:?}");
+    }
+}
+
+#[test]
+fn an_ignore_file_that_becomes_a_symlink_counts_as_deleted() {
+    let mut fleet = site();
+    run(&mut fleet, Pace::StepByStep, &["put rules"]);
+    std::os::unix::fs::symlink("rules", fleet.hosts[0].path("../link")).unwrap();
+    run(&mut fleet, Pace::StepByStep, &["mv ../link .pickboxignore"]);
+    assert!(fleet.hosts[1].path(TOP_RULES).is_symlink());
+    for at in 0..2 {
+        assert_eq!(secrets(&mut fleet, at), [KEY]);
+        assert_eq!(fleet.hosts[at].ignored.files().count(), 0);
+        assert_eq!(fleet.hosts[at].ignored.pins().len(), 1);
     }
 }
