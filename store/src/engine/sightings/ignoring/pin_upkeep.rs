@@ -395,13 +395,18 @@ impl Engine {
     /// The lines of STATUS about files that only a pin keeps ignored.
     pub(super) fn pin_lines(&self) -> Vec<String> {
         let ignoring = &self.sightings.ignoring;
-        // The pins by path do not say which are directories. So a line such as `name/` also hides a pinned file here.
+        // A line such as `name/` matches only a directory, and the pins by path do not say which are directories.
+        let mut directories = BTreeSet::new();
+        for (key, above) in ignoring.pins.paths() {
+            let pins = ignoring.pins.names_in(*key).filter(|(_, pin)| pin.is_directory);
+            directories.extend(pins.map(|(name, _)| above.join(name)));
+        }
         let only_pinned = ignoring
             .pinned
             .here
             .pins()
             .iter()
-            .filter(|(path, _)| ignoring.here.by(path, true).is_none());
+            .filter(|(path, _)| ignoring.here.by(path, directories.contains(*path)).is_none());
         let mut lines: Vec<_> = only_pinned
             .clone()
             .take(NAMED_MAX)

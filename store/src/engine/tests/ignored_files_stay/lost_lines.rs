@@ -44,3 +44,12 @@ fn an_ignore_file_that_becomes_a_symlink_counts_as_deleted() {
         assert_eq!(fleet.hosts[at].ignored.pins().len(), 1);
     }
 }
+
+#[test]
+fn a_line_for_directories_does_not_hide_a_pinned_file_from_the_status() {
+    let mut fleet = site();
+    share(&mut fleet, 0, TOP_RULES, "/site/config/key\nkey/\n");
+    run(&mut fleet, Pace::StepByStep, &["mv site www"]);
+    let lines = fleet.hosts[1].engine().store_status().unwrap().ignoring;
+    assert!(lines.iter().any(|line| line.starts_with("www/config/key: stays on")), "{lines:?}");
+}
