@@ -14,7 +14,9 @@ use pickbox_types::xattr::Xattrs;
 const ENTRIES_MAX: usize = 1_024;
 pub(super) const BYTES_MAX: u64 = 16 << 20;
 const DEPTH_MAX: usize = 32;
-/// The names in staging. A start removes both: one as a draft, the other as an empty directory.
+/// The right of a directory's owner to write to it.
+const OWNER_WRITES: u16 = 0o200;
+/// The names in staging; those of files end with a number. A start removes them, as drafts or as an empty directory.
 const STAGED_FILE: &str = "t.draft.ignored";
 const STAGED_DIRECTORY: &str = "ignored";
 
@@ -81,7 +83,7 @@ struct Original {
 
 /// Copies entries of one directory to the same names in another. Nothing is overwritten. All are checked first, and
 /// nothing is copied unless all are small and without a writer: a database must not come without its side files. If a
-/// copy fails after that check, the earlier ones stay, and the caller reports the failure in `status`.
+/// copy fails after that check, the directories that were made stay, each with all of its files or none.
 pub(super) fn copy(
     names: Vec<Name>,
     from: &Dir,
@@ -95,7 +97,7 @@ pub(super) fn copy(
     for original in &mut originals {
         original.readers = readers;
     }
-    originals.iter().try_for_each(|original| copy_entry(original, from, to, staging))
+    copy_entries(&originals, from, to, staging)
 }
 
 /// Lists what is to be copied, and takes it from `room`.
@@ -137,35 +139,91 @@ fn survey(
     Ok(originals)
 }
 
-fn copy_entry(original: &Original, from: &Dir, to: &Dir, staging: &Dir) -> Result<(), NotCopied> {
-    let is_directory = original.stat.kind == Kind::Directory;
-    let staged = Name::made(if is_directory { STAGED_DIRECTORY } else { STAGED_FILE }.into());
-    let placed = stage(original, from, staging, &staged).and_then(|made| {
+/// Copies entries of one directory. Its files come all or not at all.
+fn copy_entries(
+    originals: &[Original],
+    from: &Dir,
+    to: &Dir,
+    staging: &Dir,
+) -> Result<(), NotCopied> {
+    let (directories, files): (Vec<_>, Vec<_>) =
+        originals.iter().partition(|original| original.stat.kind == Kind::Directory);
+    let drafts = (0..files.len()).map(|number| Name::made(format!("{STAGED_FILE}.{number}")));
+    let files: Vec<_> = files.into_iter().zip(drafts).collect();
+    if let Err(why) = copy_files(&files, from, to, staging) {
+        // The next copy needs the same names in staging.
+        for (_, draft) in &files {
+            let _ = staging.unlink(draft);
+        }
+        return Err(why);
+    }
+    directories.into_iter().try_for_each(|original| copy_directory(original, from, to, staging))
+}
+
+/// Copies files and symlinks by way of their drafts. None appears before all are made, since a database without its
+/// side files lacks commits. After a failure, drafts may be left in staging.
+fn copy_files(
+    files: &[(&Original, Name)],
+    from: &Dir,
+    to: &Dir,
+    staging: &Dir,
+) -> Result<(), NotCopied> {
+    for (original, draft) in files {
+        // Beside the side file of another database, the copy would be corrupted by the first program that opens it.
+        if to.look(&original.name).known()?.is_some() {
+            return Err(FolderError::Exists(to.path().join(&original.name)).into());
+        }
+        stage(original, from, staging, draft)?;
+    }
+    // RACE: a kill between two renames leaves a database without its side files. The originals are still whole.
+    for (placed, (original, draft)) in files.iter().enumerate() {
+        if let Err(error) = staging.rename_no_replace(draft, to, &original.name) {
+            // RACE: what a program has written to one of these copies in this moment is lost.
+            for (original, draft) in files.iter().take(placed) {
+                let _ = to.rename_no_replace(&original.name, staging, draft);
+            }
+            return Err(error.into());
+        }
+    }
+    Ok(())
+}
+
+/// Copies a directory. It is filled in its place, so its time changes.
+fn copy_directory(
+    original: &Original,
+    from: &Dir,
+    to: &Dir,
+    staging: &Dir,
+) -> Result<(), NotCopied> {
+    let staged = Name::made(STAGED_DIRECTORY.into());
+    let placed = stage(original, from, staging, &staged).and_then(|()| {
+        let made = staging.open_dir(&staged)?;
+        let mode = made.stat_self()?.mode;
+        // Only root can rename or fill a read-only directory. Its owner could take this right at any time.
+        if mode & OWNER_WRITES == 0 {
+            made.set_own_mode(mode | OWNER_WRITES)?;
+        }
         staging.rename_no_replace(&staged, to, &original.name)?;
-        Ok(made)
+        Ok((made, mode))
     });
     if placed.is_err() {
         // The next copy needs the same name in staging.
-        let _ = if is_directory { staging.rmdir(&staged) } else { staging.unlink(&staged) };
+        let _ = staging.rmdir(&staged);
     }
-    // A directory is filled in its place, when it has its final mode. So its time changes, and only root can copy a
-    // read-only one.
-    let Some(made) = placed? else { return Ok(()) };
-    let below = from.open_dir(&original.name)?;
-    original.entries.iter().try_for_each(|entry| copy_entry(entry, &below, &made, staging))
+    let (made, mode) = placed?;
+    let below = from.open_dir(&original.name).map_err(NotCopied::from);
+    let filled = below.and_then(|below| copy_entries(&original.entries, &below, &made, staging));
+    if mode & OWNER_WRITES == 0 {
+        made.set_own_mode(mode)?;
+    }
+    filled
 }
 
-/// Makes the copy of one entry in staging. Returns it if it is a directory, which is still empty.
-fn stage(
-    original: &Original,
-    from: &Dir,
-    staging: &Dir,
-    staged: &Name,
-) -> Result<Option<Dir>, NotCopied> {
+/// Makes the copy of one entry in staging. A directory is still empty.
+fn stage(original: &Original, from: &Dir, staging: &Dir, staged: &Name) -> Result<(), NotCopied> {
     let Original { name, stat, readers, .. } = original;
-    let mut made = None;
     match stat.kind {
-        Kind::Directory => made = Some(staging.mkdir(staged, 0o700)?),
+        Kind::Directory => drop(staging.mkdir(staged, 0o700)?),
         Kind::Symlink => staging.symlink(staged, &from.read_link(name)?.1)?,
         // `Special` cannot occur here, since `survey` leaves those out.
         Kind::File | Kind::Special => {
@@ -191,7 +249,7 @@ fn stage(
     if *readers == Readers::Owner {
         close(staging, staged)?;
     }
-    Ok(made)
+    Ok(())
 }
 
 /// Takes all permissions for a file or directory from everybody but its owner.
@@ -203,5 +261,72 @@ pub(super) fn close(dir: &Dir, name: &Name) -> Result<(), FolderError> {
         Ok(())
     } else {
         dir.set_properties(name, &stat, closed).map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt;
+
+    use pickbox_fs::Folder;
+    use pickbox_types::name::RelPath;
+    use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
+    use tempfile::TempDir;
+
+    use super::*;
+
+    fn home_with(files: &[&str]) -> TempDir {
+        let home = tempfile::tempdir().unwrap();
+        for directory in ["old", "new", "staging"] {
+            fs::create_dir(home.path().join(directory)).unwrap();
+        }
+        for file in files {
+            let path = home.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, file).unwrap();
+        }
+        home
+    }
+
+    /// Copies from `old` to `new`. Capabilities belong to the thread, and without them permissions bind root too.
+    fn copy_without_root(home: &TempDir, names: &[&str]) -> Result<(), NotCopied> {
+        let folder = Folder::open(home.path()).unwrap();
+        let dir = |path: &str| folder.dir(&RelPath::new(path.as_bytes()).unwrap()).unwrap();
+        let names = names.iter().map(|name| Name::new(*name).unwrap()).collect();
+        let own = capabilities(None).unwrap();
+        set_capabilities(None, CapabilitySets { effective: CapabilitySet::empty(), ..own })
+            .unwrap();
+        let result = copy(names, &dir("old"), &dir("new"), &dir("staging"), Readers::Same);
+        set_capabilities(None, own).unwrap();
+        result
+    }
+
+    #[test]
+    fn a_database_is_not_copied_without_its_wal() {
+        let home = home_with(&["old/db", "old/db-wal", "new/db-wal"]);
+        assert!(copy_without_root(&home, &["db", "db-wal"]).is_err());
+        let count = |directory| fs::read_dir(home.path().join(directory)).unwrap().count();
+        assert_eq!(["new", "staging"].map(count), [1, 0]);
+        assert_eq!(fs::read(home.path().join("new/db-wal")).unwrap(), b"new/db-wal");
+    }
+
+    #[test]
+    fn read_only_directories_are_copied_without_root() {
+        let home = home_with(&["old/data/deep/key"]);
+        let set_modes = |top: &str, mode| {
+            for directory in ["data", "data/deep"] {
+                let path = home.path().join(top).join(directory);
+                fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+            }
+        };
+        set_modes("old", 0o550);
+        copy_without_root(&home, &["data"]).unwrap();
+        let mode = |path| home.path().join(path).metadata().unwrap().permissions().mode() & 0o777;
+        assert_eq!(["new/data", "new/data/deep"].map(mode), [0o550; 2]);
+        assert!(home.path().join("new/data/deep/key").exists());
+        // Otherwise only root could remove them.
+        set_modes("old", 0o700);
+        set_modes("new", 0o700);
     }
 }

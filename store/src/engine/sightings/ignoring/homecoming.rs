@@ -277,6 +277,15 @@ impl Engine {
         let mut names = vec![name.clone()];
         // A database without its write-ahead log lacks commits.
         names.extend(self.side_files_to_follow(*from, &source, name)?);
+        // A side file that is ignored itself has its own turn. Unless it has arrived by now, it goes with the database,
+        // which would otherwise stay there alone if that turn fails.
+        for side_file in self.side_files_of(&source, name) {
+            let has_arrived = target.look(&side_file).surely_exists();
+            if !names.contains(&side_file) && !has_arrived {
+                self.pin_in_target(&side_file, *from, *to)?;
+                names.push(side_file);
+            }
+        }
         let trail = match copies::copy(names, &source, &target, &self.disk.staging, readers) {
             Ok(()) => {
                 if self.may_log() {

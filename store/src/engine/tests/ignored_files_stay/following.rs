@@ -173,3 +173,21 @@ fn a_side_file_is_closed_with_its_database() {
     let modes = paths.map(|path| path.metadata().unwrap().permissions().mode() & 0o777);
     assert_eq!(modes, [0o600; 2]);
 }
+
+#[test]
+fn a_database_follows_only_together_with_a_wal_that_is_ignored_too() {
+    for (wal_bytes, follows) in [(32, true), (17 << 20, false)] {
+        let mut fleet = site((TOP_RULES, "key\n*.db*\n"));
+        set_rule(&mut fleet, "/site", "follow=all");
+        let host = &fleet.hosts[0];
+        // A header with pages of 4 KiB.
+        host.write("site/app.db", &format!("SQLite format 3\0\x10{}", "\0".repeat(4_079)));
+        let mut wal = fs::File::create(host.path("site/app.db-wal")).unwrap();
+        wal.write_all(&[0x37, 0x7f, 0x06, 0x82]).unwrap();
+        wal.set_len(wal_bytes).unwrap();
+        drop(wal);
+        run(&mut fleet, Pace::StepByStep, &SWAP);
+        let exists = |path| fleet.hosts[0].path(path).exists();
+        assert_eq!(["site/app.db", "site/app.db-wal"].map(exists), [follows; 2]);
+    }
+}
