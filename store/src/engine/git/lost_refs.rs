@@ -73,11 +73,12 @@ impl Engine {
                 // It finds a lost list that the table's author wrote no earlier than the table. `common` is the last
                 // update index that this list shares with the winner.
                 && let Some(common) = self.lost_lists.common_update(list, &table)
+                // The advice cannot recover the refs of a table that cannot be read, so it must not remove that. A
+                // later report has them, or that of another host.
+                && let Some(all) = updates(&name)
             {
                 // Up to `common`, a merged table only repeats what both lists had. Recovering that would set refs back.
-                // A table that cannot be read adds no updates, but is still named for removal.
-                let later =
-                    updates(&name).into_iter().flatten().filter(|update| update.index > common);
+                let later = all.into_iter().filter(|update| update.index > common);
                 dropped.extend(later.map(|update| (common, update)));
                 tables.push(directory.join(&name));
             }

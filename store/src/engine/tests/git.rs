@@ -176,3 +176,22 @@ fn tables_that_a_lone_writer_deletes_are_gone_everywhere() {
     fleet.assert_same();
     assert!(fleet.hosts[0].tree().is_empty());
 }
+
+#[test]
+fn a_lost_table_that_cannot_be_read_is_not_named_for_removal() {
+    const READABLE: &str = "0x02-0x02-lost.ref";
+    let mut fleet = with_tables();
+    fleet.apart(0, Apart::Down, |fleet, at| {
+        if at == 0 {
+            let table = table_of(2, &[("refs/heads/main", 2, 2)]);
+            return push(fleet, 0, (&[FIRST_TABLE], &[]), "0x02-0x02-won.ref", &table);
+        }
+        let table = table_of(2, &[("refs/heads/topic", 2, 0x33)]);
+        push(fleet, 1, (&[FIRST_TABLE], &[]), READABLE, &table);
+        push(fleet, 1, (&[FIRST_TABLE, READABLE], &[]), "0x03-0x03-lost.ref", b"a later format");
+    });
+    fleet.converge();
+    let advice = fleet.hosts[2].engine().store_status().unwrap().waiting.concat();
+    let end = format!("'' && pickbox rm ./{}`", table_path(READABLE));
+    assert!(advice.ends_with(&end), "{advice}");
+}
