@@ -9,7 +9,7 @@ use pickbox_raft_core::ids::Index;
 use pickbox_types::history_rows::HistoryFilter;
 use pickbox_types::name::DEPTH_MAX;
 use pickbox_types::past::FileState;
-use pickbox_types::reconcile::{Agreed, View};
+use pickbox_types::reconcile::{Agreed, Base, View};
 use pickbox_types::record::{Body, FileId};
 use pickbox_types::stat::Kind;
 use pickbox_types::time::Time;
@@ -118,10 +118,22 @@ impl Engine {
         let is_empty = matches!(seen.body, Some(Body::File { size: 0, .. }));
         Ok(match (is_empty, has_old_time) {
             (false, false) => Difference::NewContent,
+            (false, true) if self.has_other_metadata(row, seen)? => {
+                Difference::ContentAndMetadata(seen.stat.btime)
+            }
             (false, true) => Difference::ContentWithOldTime,
             (true, false) => Difference::Emptied(mtime),
             (true, true) => Difference::EmptyWithOldTime,
         })
+    }
+
+    /// Whether a file has another place or other attributes than its base, under the same modification time. With the
+    /// time of an older version it may be a user's copy of that, which brings its own mode.
+    fn has_other_metadata(&self, row: &Placed, seen: &Seen) -> Result<bool, Fatal> {
+        let Some(Base { view, .. }) = &row.base else { return Ok(false) };
+        let attributes = seen.attributes();
+        Ok(attributes.mtime == view.attributes.mtime
+            && (attributes != view.attributes || self.place_of(row)? != view.place))
     }
 
     /// Whether a file has the bytes and the time of one that the log has moved, replaced or deleted since the last

@@ -37,6 +37,9 @@ pub(super) enum Difference {
     NewContent,
     /// A file or symlink has other bytes, and the modification time of a version.
     ContentWithOldTime,
+    /// A file or symlink has other bytes under the modification time of its base, and also another name, mode, owner or
+    /// extended attribute. It has this birth time.
+    ContentAndMetadata(Time),
     /// A file is empty, and has this modification time, which no version of it had.
     Emptied(Time),
     /// A file is empty, and has the modification time of a version.
@@ -82,9 +85,12 @@ impl OutageTimes {
             Difference::EmptyWithOldTime => false,
             // An outage leaves just this. A late change time counts only if the placing survived: otherwise the
             // daemon's own rename or `chmod` may have given it to a torn file, or to a directory by any of its entries.
-            // If it survived, this is taken for a save that kept the modification time, although a user's `chmod` of a
-            // torn file looks the same.
+            // If it survived, this is taken for a save that kept the modification time, although a torn file looks the same
+            // after a `chmod` to the mode that it had.
             Difference::ContentWithOldTime | Difference::Entry => is_touched,
+            // A user's `chmod` or rename explains the change time, so nothing shows a save, and the bytes may be torn.
+            // Only a file that was made after the outage is certainly not.
+            Difference::ContentAndMetadata(born) => is_touched && self.is_born_later(born),
             // The bytes are sound and the change time is the file's own, so a time after the daemon's last step
             // suffices. If the journal has lost writes, that may still be the daemon's own step. The mistake then sends
             // a name or attributes, but no torn bytes.
@@ -196,6 +202,7 @@ mod tests {
             (ContentWithOldTime, 100, Survived, false),
             (ContentWithOldTime, 300, Unknown, false),
             (ContentWithOldTime, 101, Survived, true),
+            (ContentAndMetadata(at(50)), 300, Survived, false),
             (Emptied(at(150)), 300, Survived, false),
             (Emptied(at(200)), 200, Unknown, true),
             (EmptyWithOldTime, 300, Survived, false),
@@ -212,5 +219,6 @@ mod tests {
         }
         let remounted = OutageTimes { boot: Some(at(10)), ..outage };
         assert!(!remounted.is_edit(Emptied(at(300)), at(300), Survived));
+        assert!(remounted.is_edit(ContentAndMetadata(at(300)), at(300), Survived));
     }
 }

@@ -12,6 +12,7 @@ use pickbox_types::observation::{Observation, Seen, Sighting};
 use pickbox_types::op::Refusal;
 use pickbox_types::requests::{Answer, ChangeKind, Query};
 
+use super::durability::{cut_power, shift_journals, tear};
 use super::fleet::{Fleet, rel, share};
 use crate::contents::{ContentCommand, ContentEvent, OfferRequest};
 use crate::engine::Event;
@@ -678,4 +679,32 @@ fn with_a_directory() -> (Fleet, LocalId, Placed) {
     let local = engine.resolve_local(&rel("d")).unwrap().unwrap();
     let row = engine.row(local).unwrap().unwrap();
     (fleet, local, row)
+}
+
+/// P2: a `chmod` or a rename explains the late change time, which is then no sign of a save.
+#[test]
+fn a_torn_file_is_not_sent_because_its_mode_or_name_changes_before_the_start() {
+    let mut fleet = Fleet::new(2);
+    fleet.checkpoint(1);
+    for name in ["closed", "renamed", "saved"] {
+        share(&mut fleet, 0, name, "sound");
+    }
+    let disk = &fleet.hosts[1].engine().disk;
+    let is_ordered = disk.folder.root().is_ordered_with(&disk.state.dir().unwrap());
+    cut_power(&mut fleet, 1);
+    fleet.let_the_clock_tick(1);
+    let host = &fleet.hosts[1];
+    for (name, text) in [("closed", "\0\0\0\0\0"), ("renamed", "\0\0\0\0\0"), ("saved", "other")] {
+        tear(host, name, text);
+        // `tear` has moved the last journal write after these changes.
+        shift_journals(host, -5);
+    }
+    fs::set_permissions(host.path("closed"), PermissionsExt::from_mode(0o400)).unwrap();
+    fs::rename(host.path("renamed"), host.path("new name")).unwrap();
+    fleet.start(1);
+    fleet.converge();
+    fleet.assert_same();
+    let host = &fleet.hosts[0];
+    let texts: Vec<_> = host.tree().keys().map(|name| host.read(name)).collect();
+    assert_eq!(texts, ["sound", "sound", if is_ordered { "other" } else { "sound" }]);
 }
