@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_fs::FolderError;
 use pickbox_fs::lease::Lease;
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_types::cuts::open::IoMode;
@@ -44,6 +45,8 @@ enum RotVerdict {
     Edit,
     /// The file has changed since its row was written, so more events are on their way.
     Later,
+    /// The file cannot be examined now, as when the daemon has no descriptor left. That is no sign of a write.
+    Unknown,
 }
 
 /// Why unexpected bytes in a file cannot be taken for rot.
@@ -284,8 +287,13 @@ impl Engine {
             // If the row has another content by now, an event has shown an edit, and nothing is left to decide.
             let row = self.row(id)?.filter(|row| row.content() == Some(suspect.expected));
             let verdict = row.as_ref().map(|row| self.judge_suspect(id, row, suspect));
+            let verdict = verdict.transpose()?;
+            // It stays a suspect until the question is repeated. If this counted as a round, its rot would be sent.
+            if verdict == Some(RotVerdict::Unknown) {
+                continue;
+            }
             self.scrubs.suspects.remove(id);
-            match row.zip(verdict.transpose()?) {
+            match row.zip(verdict) {
                 Some((row, RotVerdict::Rot)) => self.confirm_rot(id, &row, suspect.found)?,
                 Some((_, RotVerdict::Later)) if suspect.rounds < ROUNDS_MAX => {
                     let rounds = suspect.rounds + 1;
@@ -308,12 +316,18 @@ impl Engine {
         let Some(known) = row.seen.as_ref().map(|seen| seen.stat) else {
             return Ok(RotVerdict::Edit);
         };
-        let file = self.dir(row.parent).and_then(|dir| dir.open_read(&row.name)).ok();
-        let Some((now, file)) = file.and_then(|file| Some((file.stat().ok()?, file))) else {
-            // It may have been renamed or deleted, and that event is still to come. Any other error ends here too. If
-            // it lasts for all rounds, the file is read anew as an edit.
-            return Ok(RotVerdict::Later);
+        let file = match self.dir(row.parent).and_then(|dir| dir.open_read(&row.name)) {
+            Ok(file) => file,
+            // The damage that made it a suspect may last for good, and a scrub would wait for it. No other bytes were
+            // read in this file, so it is read anew after the last round, and reported if that fails.
+            Err(error) if suspect.found == UNREADABLE && is_damage(error.errno()) => {
+                return Ok(RotVerdict::Later);
+            }
+            Err(FolderError::Other { .. }) => return Ok(RotVerdict::Unknown),
+            // A user has renamed, deleted, replaced or closed it, and that event is still to come.
+            Err(_) => return Ok(RotVerdict::Later),
         };
+        let Ok(now) = file.stat() else { return Ok(RotVerdict::Unknown) };
         let risk = suspect.risk.max(self.scrubs.doubts.risk(id));
         // A writer was seen, has it open now, or is a service that had it open. A writer with a mapping changes no time
         // until its pages are written back. Where the lease cannot tell, only events and times decide. The repair keeps

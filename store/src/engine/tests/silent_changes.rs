@@ -1,9 +1,12 @@
 //! Changes that size and times do not show.
 
 use std::fs::File;
+use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-use super::fleet::{Fleet, rel, share};
+use pickbox_types::content_id::ContentId;
+
+use super::fleet::{Fleet, Host, rel, share};
 use crate::contents::ContentCommand;
 use crate::engine::ports::WatchRequest;
 use crate::placed::LocalId;
@@ -122,4 +125,40 @@ fn a_file_that_is_placed_ahead_of_the_first_scan_is_not_read_back() {
     assert_eq!(fleet.asked(1), [WatchRequest::Examine(rel("edited"))]);
     fleet.converge();
     assert_eq!(fleet.hosts[0].read("edited"), "two");
+}
+
+/// An error that says nothing about the file is no sign of a write, however often it comes.
+#[test]
+fn rot_is_not_sent_because_the_daemon_is_out_of_descriptors() {
+    const ALONE: &str = "PICKBOX_TEST_ALONE";
+    if std::env::var_os(ALONE).is_none() {
+        // The other tests need their descriptors, so this one runs again in a process of its own.
+        let script = "ulimit -n 256 && exec \"$0\" because_the_daemon_is_out_of_descriptors";
+        let mut shell = Command::new("sh");
+        shell.args(["-c", script]).arg(std::env::current_exe().unwrap()).env(ALONE, "1");
+        let output = shell.output().unwrap();
+        let said = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && said.contains("1 passed"), "{said}");
+        return;
+    }
+    let mut fleet = Fleet::new(2);
+    let write = |host: &Host, text| {
+        host.write("f", text);
+        File::open(host.path("f")).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    };
+    write(&fleet.hosts[0], "sound");
+    fleet.converge();
+    write(&fleet.hosts[1], "round");
+    hold_the_clock(&mut fleet, 1, "f");
+    let engine = fleet.hosts[1].engine();
+    let id = engine.resolve_local(&rel("f")).unwrap().unwrap();
+    let row = engine.row(id).unwrap().unwrap();
+    assert!(engine.suspect_rot(id, &row, ContentId::of(b"round"), None).unwrap());
+    let all: Vec<_> = std::iter::from_fn(|| File::open("/dev/null").ok()).collect();
+    for _ in 0..10 {
+        engine.suspects_flushed(u64::MAX).unwrap();
+    }
+    drop(all);
+    fleet.converge();
+    assert_eq!([fleet.hosts[0].read("f"), fleet.hosts[1].read("f")], ["sound"; 2]);
 }
