@@ -11,7 +11,7 @@ use pickbox_types::record::{Attributes, Body, FileId};
 use pickbox_types::stat::Kind;
 
 use crate::engine::fatal::Fatal;
-use crate::engine::row_view::place_in_log;
+use crate::engine::row_view::{Actual, place_in_log};
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Seen};
 
@@ -20,8 +20,9 @@ impl Engine {
     /// still there, so that the move has to wait. An edit or a move that has failed does not hold it up: it may need
     /// the directory in its new place, and each would wait for the other.
     pub(super) fn has_to_be_emptied(&mut self, id: FileId) -> Result<bool, Fatal> {
-        // The directory itself is one of the unplaced files. If it is alone, there is nothing to wait for.
-        if self.inbound.unplaced.all().len() < 2 {
+        // The directory itself is one of the unplaced files. If it is alone, there is nothing to wait for, unless a
+        // deleted file has yet to be read: that is pending work of its row.
+        if self.inbound.unplaced.all().len() < 2 && self.pending.active_count() == 0 {
             return Ok(false);
         }
         let Some(record) = self.index.record(id)?.filter(|record| record.body == Body::Directory)
@@ -36,13 +37,19 @@ impl Engine {
         }
         let mut has_deleted = false;
         for (below, file) in self.behind_below(local)? {
-            // `record.changed` is the directory's last entry, which is the move or a later one.
-            let is_earlier =
-                self.inbound.unplaced.since_of(file).is_some_and(|since| since <= record.changed);
+            // `record.changed` is the directory's last entry, which is the move or a later one. A file that the newest
+            // entry has changed may not be listed as lacking yet, and counts as earlier.
+            let is_earlier = self.lacks_since(file).is_none_or(|since| since <= record.changed);
             // A later change keeps its turn. Only files are tried: those in a subdirectory are in this list themselves.
             if is_earlier && self.is_no_directory(below)? {
-                self.inbound.unplaced.take(file);
-                self.try_place(file)?;
+                if self.inbound.unplaced.since_of(file).is_some() {
+                    self.inbound.unplaced.take(file);
+                    self.try_place(file)?;
+                } else if !self.is_unread(below)? {
+                    // An edit of this disk keeps it out of the queue, and wins over a deletion. An unread file is not
+                    // queued either, but is removed as soon as it turns out to be unedited.
+                    continue;
+                }
                 // Only a deleted file holds the move up, and only while it is still on the disk with work pending
                 // (`behind`). One that stays for good would keep the directory waiting for ever.
                 has_deleted |= self.index.record(file)?.is_none() && self.behind(below)?.is_some();
@@ -50,6 +57,12 @@ impl Engine {
         }
         // The watcher cannot examine a file in quarantine, so there the directory could wait for ever.
         Ok(has_deleted && self.path_of_row(local)?.is_some())
+    }
+
+    /// Whether the file of a row is on the disk, and cannot be compared with the log yet.
+    fn is_unread(&self, id: LocalId) -> Result<bool, Fatal> {
+        let Some(row) = self.row(id)? else { return Ok(false) };
+        Ok(matches!(self.actual(&row)?, Actual::Unread))
     }
 
     /// Whether these attributes would show other users files that are about to leave a directory.

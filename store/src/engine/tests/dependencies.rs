@@ -146,3 +146,38 @@ fn a_node_that_was_down_removes_the_file_before_it_moves_the_directory() {
     engine.try_place(directory).unwrap();
     assert!(fleet.hosts[1].path("public").exists() && !fleet.hosts[1].path("public/key").exists());
 }
+
+/// An unread file is not queued for its removal, since it may hold an edit.
+#[test]
+fn a_move_waits_for_a_deleted_file_that_is_unread() {
+    for (is_one_entry, is_edited) in [(false, false), (true, false), (false, true)] {
+        let mut fleet = fleet();
+        if is_edited {
+            fleet.hosts[1].write("private/sub/key", "edited");
+        }
+        let engine = fleet.hosts[1].engine();
+        let key = engine.resolve_local(&rel("private/sub/key")).unwrap().unwrap();
+        engine.take_as_edit(key).unwrap();
+        fs::remove_file(fleet.hosts[0].path("private/sub/key")).unwrap();
+        if is_one_entry {
+            report(&mut fleet, "private/sub/key", Hint::WENT);
+        } else {
+            fleet.look(0);
+            fleet.settle_others(1);
+        }
+        move_out(&mut fleet, Hint::default());
+        fleet.calm(0);
+        fleet.settle_others(1);
+        fleet.hosts[0].write("later", "text");
+        fleet.look(0);
+        fleet.settle_others(1);
+        step(&mut fleet);
+        fleet.pass(1, 1_000);
+        assert!(!fleet.hosts[1].path("public").exists());
+        fleet.converge();
+        fleet.assert_same();
+        let tree = fleet.hosts[1].tree();
+        assert!(tree.contains_key("public"));
+        assert_eq!(tree.keys().any(|path| path.contains("key")), is_edited, "{tree:?}");
+    }
+}
