@@ -7,6 +7,7 @@ use pickbox_types::time::Time;
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::was_there;
 use crate::engine::lifecycle::engine_tables::set_meta_of;
+use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
 use crate::index::IndexDb;
 use crate::placed::Placed;
@@ -43,16 +44,44 @@ impl Engine {
     pub(in crate::engine) fn end_first_files(&mut self) -> Result<(), Fatal> {
         // A first file may still wait in the outbox, for its transfer, to be found and read (`has_adopted`), or for an
         // operator's choice between `--merge` and `--discard-local`. Sent after the end, it would have no note, and an
-        // undo would delete it. A file that is left out, such as an unreadable one, is not waited for.
+        // undo would delete it. The same goes for one that turns up late (`may_find_first_files`).
         if self.lifecycle.first_files_before.is_some()
             && self.pending.queued_count() == 0
             && !self.pending.has_offers()
             && self.has_adopted()
             && !self.awaits_adoption_decision()
+            && !self.may_find_first_files()?
         {
             self.lifecycle.first_files_before = None;
             self.drop_meta(FIRST_FILES_ROW)?;
         }
         Ok(())
+    }
+
+    /// Whether first files may still be left out until a person helps, or be on their way from there to the outbox.
+    /// Meanwhile an old file that a user moves in gets the note too, which only keeps an undo from deleting it.
+    fn may_find_first_files(&self) -> Result<bool, Fatal> {
+        // The other reasons, such as a socket or a mount, normally stay for good.
+        let is_kept_back = self.sightings.left_out.iter().any(|(_, why)| {
+            matches!(
+                why,
+                LeftOut::Unreadable(_)
+                    | LeftOut::Attributes(_)
+                    | LeftOut::Unlisted(_)
+                    | LeftOut::LongRules
+                    | LeftOut::UndecodableRules
+            )
+        });
+        // A walk may be on its way through a directory that has just become readable.
+        if is_kept_back || self.deletions.held.is_walking() {
+            return Ok(true);
+        }
+        // A walk reads nothing, so the files that it has found wait for a look first.
+        for (id, _) in self.pending.looks() {
+            if self.row(id)?.is_some_and(|row| self.is_first_file(&row)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }

@@ -1,17 +1,22 @@
 //! The leader's upkeep of the exact past, and old versions by their exact paths.
 
 use std::fs;
+use std::ops::ControlFlow;
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::files::FileQuery;
 use pickbox_types::history_rows::HISTORY_KEPT_MS;
 use pickbox_types::level::Level;
-use pickbox_types::past::PastQuery;
+use pickbox_types::observation::{Hint, Observation, Place, Seen, Sighting};
+use pickbox_types::past::{
+    ChangeNote, ChangeOrder, ChangeQuery, ChangeRow, ChangeScope, PastQuery,
+};
 use pickbox_types::requests::{Answer, Query};
 use pickbox_types::snapshots::SnapshotChange;
 
 use super::durability::{forget, lead};
 use super::fleet::{Fleet, rel, share};
+use crate::agreed::level::NEWEST;
 
 const HOUR_MS: u64 = 60 * 60 * 1_000;
 
@@ -74,4 +79,46 @@ fn a_version_is_read_by_the_path_that_it_had_then() {
     share(&mut fleet, 0, "old/index", "two!");
     let answer = fleet.ask(1, Query::Version { path: rel("site/index"), index, offset: 0 });
     assert!(matches!(&answer, Answer::Piece(piece) if piece.data == b"one"), "{answer:?}");
+}
+
+/// Without the note, an undo would delete the file as a new one.
+#[test]
+fn a_first_file_that_is_unreadable_at_first_gets_its_note() {
+    let mut fleet = Fleet::of(2, NEWEST);
+    fleet.raise(0);
+    fleet.kill(1);
+    fs::remove_dir_all(fleet.hosts[1].state()).unwrap();
+    fs::create_dir(fleet.hosts[1].state()).unwrap();
+    let folder = fleet.hosts[1].path("");
+    fs::remove_dir_all(&folder).unwrap();
+    fs::create_dir(&folder).unwrap();
+    fleet.hosts[1].write("closed", "text");
+    let outside = fleet.hosts[1].state().with_extension("old");
+    fs::write(&outside, "text").unwrap();
+    std::thread::sleep(std::time::Duration::from_millis(20));
+    fleet.start(1);
+    fleet.commit(1);
+    while fleet.deliver(1) {}
+    let (place, path, hint) = (Place::Folder, rel("closed"), Hint::SCANNED);
+    let seen = Seen::Unreadable(rustix::io::Errno::ACCESS);
+    fleet.sight(1, Sighting::WalkStarted(rel("")));
+    fleet.sight(1, Sighting::Saw(Observation { place, path, dir_ino: 0, seen, hint }));
+    fleet.tell(1, Sighting::WalkDone { top: rel(""), complete: true });
+    fleet.pass(1, 1_000);
+    assert!(fleet.hosts[1].engine().has_adopted());
+    // A walk finds it before it is read.
+    fleet.walk(1);
+    fleet.pass(1, 1_000);
+    fleet.converge();
+    fs::rename(outside, fleet.hosts[1].path("moved in")).unwrap();
+    fleet.converge();
+    let mut notes = Vec::new();
+    let take = |row: ChangeRow| {
+        notes.push(row.more.note);
+        ControlFlow::Continue(())
+    };
+    let index = &fleet.hosts[0].engine().index;
+    let query = ChangeQuery { order: ChangeOrder::OldestFirst, ..ChangeQuery::default() };
+    index.search_changes((&query, ChangeScope::Files), take).unwrap();
+    assert_eq!(notes, [Some(ChangeNote::Existing), None]);
 }
