@@ -10,6 +10,7 @@ use pickbox_fs::FolderError;
 use pickbox_fs::lease::Lease;
 use pickbox_types::name::RelPath;
 use pickbox_types::observation::{Flushed, Question};
+use pickbox_types::record::{Body, FileId};
 use pickbox_types::stat::Kind;
 use rustix::io::Errno;
 
@@ -292,13 +293,16 @@ impl Engine {
             }
             let mut differences = before.differences;
             if differences.is_empty() {
-                // It was only a large file whose change time differed from its row's. It is reported only if the log
-                // has other bytes for it by now. An edit that is still being read or sent at `until_ms` is not
-                // reported.
-                let agreed = before.record.map_or(Ok(None), |(id, record)| {
-                    self.index.record(id).map(|now| now.filter(|now| now.body != record.body))
-                })?;
-                if agreed.is_none() {
+                // It was only a large file whose change time differed from its row's, which proves no edit.
+                let has_other_bytes = match &before.record {
+                    Some((file, record)) => self.has_other_body(*file, &record.body)?,
+                    None => false,
+                };
+                if !has_other_bytes {
+                    // Its reading has not ended, so it must not pass as equal.
+                    if matches!(compared, Compared::Changing | Compared::Differs(_)) {
+                        self.skip_changing(&path);
+                    }
                     continue;
                 }
                 differences.push(Difference::Content);
@@ -319,6 +323,14 @@ impl Engine {
             check.due_ms = 0;
         }
         Ok(())
+    }
+
+    /// Whether a file is known to have another body by now: in the log, or in its row while that change is being sent.
+    fn has_other_body(&self, file: FileId, former: &Body) -> Result<bool, Fatal> {
+        let agreed = self.index.record(file)?.map(|record| record.body);
+        let row = self.row_of(file)?.map_or(Ok(None), |id| self.row(id))?;
+        let read = row.and_then(|row| row.seen?.body);
+        Ok(agreed.into_iter().chain(read).any(|body| body != *former))
     }
 }
 

@@ -22,6 +22,15 @@ enum Events {
 
 /// Runs `fsck` on the first host; the content worker finds nothing.
 fn fsck(fleet: &mut Fleet, events: Events) -> ScrubReport {
+    fsck_while(fleet, events, |fleet| {
+        fleet.finish_offers(0);
+        fleet.commit(0);
+        while fleet.deliver(0) {}
+    })
+}
+
+/// As [`fsck`]; `cluster` does what the cluster does while the check waits.
+fn fsck_while(fleet: &mut Fleet, events: Events, cluster: fn(&mut Fleet)) -> ScrubReport {
     assert_eq!(
         fleet.ask_only(0, Query::Scrub(ScrubKind::Fsck)).try_recv().unwrap(),
         Answer::Scrubbing
@@ -43,9 +52,7 @@ fn fsck(fleet: &mut Fleet, events: Events) -> ScrubReport {
         } else if fleet.hosts[0].engine().has_folder_to_check() {
             fleet.pass(0, 0);
         } else {
-            fleet.finish_offers(0);
-            fleet.commit(0);
-            while fleet.deliver(0) {}
+            cluster(fleet);
             fleet.answer_asks(0);
             fleet.pass(0, 100);
         }
@@ -148,4 +155,22 @@ fn a_row_that_hides_a_difference_is_not_trusted() {
     engine.set_row(id, Some(&row)).unwrap();
     let report = fsck(&mut fleet, Events::Lost);
     assert_eq!((report.repaired.count, report.problems.count), (1, 0), "{report:#?}");
+}
+
+/// The bytes of a large file are compared only after it is read, which may outlast the check, as may its proposal.
+#[test]
+fn a_missed_large_edit_that_is_not_committed_in_time_is_not_omitted() {
+    for is_read in [true, false] {
+        let mut fleet = Fleet::new(2);
+        share(&mut fleet, 0, "large", &"a".repeat(40_000));
+        fleet.let_the_clock_tick(0);
+        let path = fleet.hosts[0].path("large");
+        let time = path.metadata().unwrap().modified().unwrap();
+        fs::write(&path, "b".repeat(40_000)).unwrap();
+        File::open(&path).unwrap().set_modified(time).unwrap();
+        fleet.has_slow_offers = !is_read;
+        let report = fsck_while(&mut fleet, Events::Lost, |_| {});
+        let counts = (report.repaired.count, report.problems.count, report.skipped);
+        assert_eq!(counts, if is_read { (0, 1, 0) } else { (0, 0, 1) }, "{report:#?}");
+    }
 }
