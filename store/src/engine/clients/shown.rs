@@ -209,6 +209,10 @@ impl Engine {
         if !self.may(Activity::Place) || self.index.position().index < goal.index {
             return Ok(Shown::NotYet);
         }
+        // The files of a rejected hold are queued a slice at a time. The search would miss those of later slices.
+        if self.deletions.decisions.has_rejection() {
+            return Ok(Shown::NotYet);
+        }
         goal.files.retain(|id| self.is_awaited(*id, goal.index));
         if goal.files.is_empty() {
             // The path, or a directory above it, is a symlink in the log or on this disk. Links below it do not count.

@@ -3,12 +3,12 @@
 use std::fs;
 use std::process::Command as Program;
 
-use pickbox_raft_core::ids::Index;
+use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_types::observation::{Flushed, Hint, Observation, Place, Question, Seen, Sighting};
-use pickbox_types::requests::{Answer, Query, Scope};
+use pickbox_types::requests::{Answer, HoldChoice, Query, Scope};
 
 use super::fleet::{Fleet, rel, share};
-use crate::engine::cluster::peer_requests::{PeerRequest, QUESTIONS_VERSION};
+use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse, QUESTIONS_VERSION};
 use crate::engine::peer_message::PeerMessage;
 
 /// The answer that a wait for the latest change in all folders gets at once.
@@ -158,4 +158,30 @@ fn the_question_of_an_older_node_is_about_the_whole_folder() {
     let question = PeerRequest::Placed { index: Index::new(9), below: rel("") };
     let wanted = PeerMessage::Ask { version: QUESTIONS_VERSION, number: 7, question };
     assert_eq!(PeerMessage::read(&[5, 1, 7, 0, 9]), Ok(wanted));
+}
+
+/// A rejection is carried out in slices, and the files of later ones are not queued yet.
+#[test]
+fn a_wait_for_a_path_includes_a_rejected_deletion_whose_turn_has_not_come() {
+    let mut fleet = two_directories();
+    for number in 100..220 {
+        fleet.hosts[0].write(&format!("site/{number}"), &format!("text {number}"));
+    }
+    fleet.converge();
+    for number in 100..220 {
+        fs::remove_file(fleet.hosts[0].path(&format!("site/{number}"))).unwrap();
+    }
+    fleet.converge();
+    let engine = fleet.hosts[0].engine();
+    engine.deletions.slice_rows = 8;
+    assert_eq!(engine.reject(&HoldChoice::All).unwrap(), Answer::Decided { count: 120 });
+    // It is asked directly, since the fleet would make passes until all slices are done.
+    let index = engine.index.position().index;
+    let response = engine.placed_for(NodeId::new(2), 1, index, &rel("site/219")).unwrap();
+    assert!(!fleet.hosts[0].path("site/219").exists());
+    assert!(matches!(response, PeerResponse::Waits { .. }), "{response:?}");
+    for _ in 0..20 {
+        fleet.pass(0, 0);
+    }
+    assert!(is_placed(&mut fleet, "site/219") && fleet.hosts[0].path("site/219").exists());
 }
