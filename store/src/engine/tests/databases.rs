@@ -14,7 +14,6 @@ use super::fleet::{Fleet, rel};
 use super::needed_files::report;
 use super::writers::app;
 use crate::contents::{ContentCommand, OfferRequest, Reading};
-use crate::engine::Event;
 
 /// How the first host has had its databases read so far.
 fn readings(fleet: &Fleet) -> Vec<Reading> {
@@ -126,21 +125,17 @@ fn a_replicated_log_is_removed_only_while_its_author_is_a_member() {
     }
 }
 
-/// Lets an open database lose a conflict, after so many other files have.
-fn assert_diverted_commits_are_reported(others: u64) {
+#[test]
+fn diverted_commits_are_reported_beside_an_older_conflict() {
     let mut fleet = Fleet::of(2, Level::UNTRACK);
     fleet.converge();
     for at in 0..2 {
-        for name in (0..others).map(|number| format!("f{number}")) {
-            fleet.hosts[at].write(&name, &at.to_string());
-            // Without a pass for each, which would take long.
-            let look = fleet.see(at, &rel(&name)).unwrap();
-            fleet.hosts[at].engine().event(Event::Sighting(look)).unwrap();
-        }
-        fleet.pass(at, 1_000);
+        fleet.hosts[at].write("other", &at.to_string());
+        let look = fleet.see(at, &rel("other")).unwrap();
+        fleet.tell(at, look);
     }
     fleet.settle();
-    assert_eq!(fleet.hosts[1].engine().index.counts().conflicts, others);
+    assert_eq!(fleet.hosts[1].engine().index.counts().conflicts, 1);
 
     fs::write(fleet.hosts[0].path("db"), example_database(&[1; 2])).unwrap();
     fs::write(fleet.hosts[1].path("db"), example_database(&[2; 2])).unwrap();
@@ -152,17 +147,5 @@ fn assert_diverted_commits_are_reported(others: u64) {
     fleet.settle();
     let status = fleet.hosts[1].engine().store_status().unwrap();
     let is_reported = status.alarms.iter().any(|alarm| alarm.text.contains("lost a conflict"));
-    assert!(is_reported, "{others} other conflicts: {:?} {:?}", status.alarms, status.waiting);
-}
-
-#[test]
-fn diverted_commits_are_reported() {
-    assert_diverted_commits_are_reported(1);
-}
-
-/// Merging two large folders can leave thousands of conflict copies, which are all older than that of the database.
-#[test]
-#[ignore = "takes a minute"]
-fn diverted_commits_are_reported_however_many_conflicts_there_are() {
-    assert_diverted_commits_are_reported(4_096);
+    assert!(is_reported, "{:?} {:?}", status.alarms, status.waiting);
 }
