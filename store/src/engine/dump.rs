@@ -19,7 +19,8 @@ impl Engine {
         self.index.reader()
     }
 
-    /// The halts and the files that are open for writing, then a line for each pending item, row and record.
+    /// The halts and the files that are open for writing, then a line for each pending item, row and record. It changes
+    /// nothing, although it takes `&mut self`.
     pub fn dump(&mut self) -> String {
         let mut text = format!(
             "{:?} open {:?}",

@@ -142,8 +142,9 @@ impl Halt {
             Self::Replaying | Self::ComparingFiles | Self::Recovering => {
                 &[Propose, Weigh, Place, Scrub, Vouch]
             }
-            // Placing would fetch files that the folder already has, and that the scan has yet to find.
-            // Nor can the node vouch for the folder before it has seen what is in it.
+            // Placing would fetch files that the folder already has, and that the scan has yet to find. Nor can the
+            // node vouch for the folder before it has seen what is in it. `Propose` stays allowed: each file that the
+            // scan finds is matched with the log's versions before it is queued.
             Self::AdoptionScan => &[Weigh, Place, Scrub, Vouch],
             // Single changes can go both ways already. Only judgements about the whole folder need the end of the scan.
             // `Vouch` is about the log's changes: what the scan may still find are local edits, which can come at any

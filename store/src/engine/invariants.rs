@@ -25,7 +25,8 @@ use crate::engine::standstill::Standstill;
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
-/// With more pending items or rows than this, they are not checked: that would take quadratic time.
+/// With more pending items than this, the reports are not checked: that would take quadratic time. The search for
+/// forgotten work reads only the first rows, up to this number.
 const CHECKED_MAX: usize = 64;
 
 /// Checks the records of pending work after each pass of one engine, and that `status`, `why` and `flush` agree about

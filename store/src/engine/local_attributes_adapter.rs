@@ -43,7 +43,8 @@ pub(super) struct ServiceAttributes {
 }
 
 impl ServiceAttributes {
-    /// Whether this host is the writer of any service.
+    /// Whether this host is the writer of any service. The search that stays after a service has moved away does not
+    /// count: it takes no more notes, since another writer makes the files now.
     pub(super) fn is_searching(&self) -> bool {
         self.search.is_searching()
     }

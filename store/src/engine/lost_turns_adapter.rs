@@ -64,8 +64,9 @@ impl Engine {
         // Rules and turns know this node by its name in the list of members.
         let node = self.writer_name().to_owned();
         let lost = self.lost_turns.follow(&node, self.index.services(), self.index.rules());
-        // A folder that is new to this node is not the one in which the service ran.
-        // Its record would offer other files as the service's lost writes.
+        // A folder is *adopted* if this node has no rows for it: it is new, was restored, or the node has lost its
+        // state. Even if the service once ran in it, nothing shows that it is as the service left it. So it gets no
+        // record, which could offer other files as the service's lost writes.
         if self.lifecycle.adoption.is_some() {
             return Ok(());
         }

@@ -95,7 +95,9 @@ impl Engine {
 
     /// Does a bounded share of each job that no edit waits for.
     fn work_in_background(&mut self) -> Result<(), Fatal> {
+        // Corrects the owners of files after this host's accounts have changed.
         self.owners_pass()?;
+        // Carries out decided holds. A tick ends with a proposal, which can then take the approved rows in this pass.
         self.holds_pass()?;
         // Files with the temporary names of rpm are replicated after all once they have lasted.
         self.rpm_names_pass()?;

@@ -69,7 +69,7 @@ impl Engine {
         // - After a power outage, a file may be damaged although its row looks right.
         // - Staging has contents that were kept in case an outage lost their files. They go when a file proves sound.
         // - The files that were in the folder before the node joined are still being *adopted*, that is, matched with
-        //   the log.
+        //   the log. This case is only cautious: the matching concerns rows that have no base or differ anyway.
         // `outage` is set until the recovery is complete, and `suspects` are the files that it has yet to judge.
         let may_be_damaged = self.lifecycle.outage.is_some() || !self.lifecycle.suspects.is_empty();
         if may_be_damaged || self.inbound.incoming.has_doubts() || self.lifecycle.adoption.is_some()

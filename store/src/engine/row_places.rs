@@ -101,9 +101,10 @@ impl Engine {
         Ok(self.index.record(id)?.map(|record| self.agreed_of(&record)))
     }
 
-    /// The path of a file of the log. Its path on this disk is preferred, since that is where a user finds it while a
-    /// rename is on its way. If it is not placed yet or in quarantine, this is its path in the log. `None` if it has
-    /// neither.
+    /// The path of a file of the log, for decisions that go by path, such as whether a mount hides it or which writer's
+    /// directory it is in. Its path on this disk is preferred, since a user's rename may not be in the log yet. If it
+    /// is not placed yet or in quarantine, this is its path in the log: without one, it would escape those decisions.
+    /// `None` if it has neither.
     pub(super) fn path_of_file(&self, id: FileId) -> Result<Option<RelPath>, Fatal> {
         match self.row_of(id)?.map_or(Ok(None), |local| self.path_of_row(local))? {
             None => Ok(self.index.path_of(id)?),

@@ -58,7 +58,8 @@ pub struct Engine {
     pub(super) outbound: Outbound,
     /// Files that left their place, and the holds.
     pub(super) deletions: Deletions,
-    /// The versions of git's lists of tables that lost a conflict.
+    /// The versions of git's `tables.list` that lost a conflict. The ref updates in their tables are lost with them, so
+    /// the engine needs these to report that and to keep those tables.
     pub(super) lost_lists: LostLists,
     /// What the watcher has reported or still owes, and the ignore rules.
     pub(super) sightings: Sightings,

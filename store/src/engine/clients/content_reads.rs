@@ -20,9 +20,10 @@ use super::version_check::VersionCheck;
 pub const CAT_PIECE_BYTES: u64 = 256 * 1024;
 /// Requests that may wait for a content.
 const WAITING_MAX: usize = 64;
-/// Contents that may be open: one for each waiting reader, and for each *draft*, a client's new file that may be filled
-/// from a version. Closing one early can lose it, since one that was fetched for a reader is stored nowhere else, and
-/// the history may evict its copy meanwhile.
+/// Contents that may be open: as many as there can be waiting readers and *drafts*, clients' new files that may be
+/// filled from a version. Closing one early can lose it, since one that was fetched for a reader is stored nowhere
+/// else, and the history may evict its copy meanwhile. The size only makes that rare: no place is reserved, and
+/// finished versions and readers between two pieces take places too.
 const OPEN_MAX: usize = DRAFTS_MAX + WAITING_MAX;
 /// Contents that stay open after their last piece, for a reader that needs them twice. They are few, because an open
 /// file keeps its disk space even when it is deleted.

@@ -101,7 +101,8 @@ impl Drafts {
     pub(super) fn has_room_for(&self, more: u64, free_bytes: u64) -> bool {
         let sum =
             |bytes: fn(&Draft) -> u64| self.all.values().map(bytes).fold(0, u64::saturating_add);
-        // Each draft counts with its full size, because its holes and shared blocks take space once they are written.
+        // Each draft counts with its present size, because its holes and shared blocks take space once they are
+        // written. For one that is being filled, that is only the part copied so far.
         let needed = sum(|draft| draft.size).saturating_add(more);
         // What the drafts have written is already missing from `free_bytes`, and would otherwise count twice. Rewrites
         // inflate `written`, so it is capped at the size.
@@ -238,7 +239,8 @@ impl Drafts {
         fill.range.offset += length_of(piece);
         draft.size = fill.range.offset;
         draft.used_ms = now_ms;
-        // Shared blocks have taken no free space, so `has_room_for` must not give credit for them.
+        // Shared blocks have taken no free space, so `has_room_for` must not give credit for them. For a copy, the size
+        // is an estimate: it includes pages of zeros that were left as holes, until `write` corrects it.
         draft.written = if draft.is_clone { 0 } else { draft.size };
         Ok(())
     }

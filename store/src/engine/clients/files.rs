@@ -251,14 +251,17 @@ impl Engine {
             return Ok(Some(Answer::File(FileAnswer::Not(FileRefusal::TooMuch))));
         }
         for step in &asked.steps {
-            // An ignore rule may apply to directories only. The steps of the last arm are tested as files even if they
-            // name a directory, so such a rule on that very name does not refuse them.
+            // An ignore rule may apply to directories only. If a directory were tested as a file, it would get into the
+            // log in spite of such a rule.
             let is_directory = match step {
                 Step::MakeDirectory(_) => true,
                 Step::Put { content: FileContent::Here(new), .. } => new.body == Body::Directory,
                 Step::Rename(from, _) | Step::Attributes(from, _) => {
                     self.index.find(from)?.is_some_and(|found| found.is_directory())
                 }
+                // A large content is always a file. A removal is tested as a file even if it names a directory. That is
+                // harmless, since it brings nothing ignored into the log. For the other three the value is not used:
+                // `paths` gives them no path to test.
                 Step::Put { .. }
                 | Step::Remove(_)
                 | Step::Expect(..)

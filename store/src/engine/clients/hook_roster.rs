@@ -72,6 +72,8 @@ impl Engine {
             RosterReport::Allowed(at_ms) => {
                 self.roster_news().is_some().then_some(at_ms.max(self.clock.now_ms))
             }
+            // The answer comes on a channel that does not wake the engine, so it is polled. `true` says that something
+            // waits, and gives a deadline one tick from now.
             RosterReport::Proposed { .. } => self.next_tick(true),
         }
     }

@@ -217,8 +217,10 @@ impl Engine {
         }
     }
 
-    /// Notes that a node cannot take a content. The transaction is refused if the other nodes are no majority, since it
-    /// would wait for ever.
+    /// Notes that a node cannot take a content. The transaction is refused if the other nodes are no majority: it has
+    /// no timeout while there is a leader, so it would wait for as long as their disks are full or failing. `why` only
+    /// gives the words. Every refusal counts and is never taken back, even that of a node that is merely busy. Nothing
+    /// was proposed yet, so the client can safely send the transaction again.
     pub(in crate::engine) fn part_is_refused(
         &mut self,
         ticket: Ticket,

@@ -115,7 +115,8 @@ pub(super) struct Clients {
     hooks: HookBoard,
     roster_report: RosterReport,
     mirrors: MirrorBoard,
-    /// The request that waits for the next change of the mirrors.
+    /// The request that waits for the next change of the list of mirrors. One is enough, since only this daemon's
+    /// server for mirrors asks. A newer request replaces the older one, which gets no answer.
     mirror_follower: Option<Request>,
     lock_clocks: LockClocks,
 }

@@ -122,6 +122,8 @@ impl Engine {
             }
             // It may name old versions, whose bytes have to be gathered first.
             FileQuery::Transact(asked) => self.bring_back(request, asked)?,
+            // Only a request for a lock that seemed taken gets here. Without the read, it could be refused for a lock
+            // that was released through another node.
             FileQuery::Lock { path, ttl_ms, .. } => self.lock_after_read(request, path, ttl_ms),
             // Claims the key of a job for `pickbox once`. Proposed without a confirmed majority, the claim could commit
             // after its client has gone, and no host would run the job.
@@ -161,9 +163,13 @@ impl Engine {
                 (request.reply)(Answer::Conflicts(self.conflicts(*after)?));
                 return Ok(());
             }
+            // A stale list could lack a service, or name its former writer. A change gets here only if the cluster's
+            // level seemed too low for it, as it may just after an upgrade.
             Query::Services | Query::ChangeService(_) => {
                 return self.answer_service_request(request);
             }
+            // Plans which versions of a path are to be forgotten. A stale node would leave the newest out of its
+            // report, or give a false `NotFound`.
             Query::Forget(..) => return self.forget_request(request),
             // Takes a hook off the agreed list of hooks. A stale list would give a false `NotFound`.
             Query::ForgetHook(hook) => {

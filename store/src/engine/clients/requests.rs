@@ -76,6 +76,8 @@ impl Engine {
             | Query::ForgetHook(_)
             | Query::ChangeRules(_)
             | Query::Resolve { .. } => self.read(request)?,
+            // The log checks a change of a service against the latest state when it applies it. So a read comes first
+            // only if the cluster's level seems too low, which another node may just have raised.
             Query::ChangeService(_) => self.service_change_request(request)?,
             Query::Lost(lost) => (request.reply)(self.answer_about_lost(&lost)),
             Query::PauseService(message) => {
@@ -152,7 +154,8 @@ impl Engine {
     /// Answers all waiting clients, because the node stops.
     pub(in crate::engine) fn give_up_requests(&mut self) {
         let answer = Answer::Unavailable("the daemon is stopping".into());
-        // These are the queued writes. Those of the proposal in flight are not among them.
+        // These are the queued writes. Those of the proposal in flight get no answer and are dropped with the engine:
+        // they may still be committed, so a refusal could be false.
         for write in self.outbound.api_writes.take_all() {
             write.answer(answer.clone());
         }

@@ -203,9 +203,10 @@ impl Engine {
     /// The answer for one path, while `whole`, the answer for the whole folder, is no.
     fn shows_path(&self, goal: &mut WaitGoal, whole: Shown) -> Result<Shown, Fatal> {
         // An entry that is not applied yet may change any path, and none of its files is listed as awaited. So the
-        // search would find nothing and say yes. While placing is stopped, only the answer for the whole folder is
-        // given. Of those halts, only a pause and the wait for the folder's own permissions get here; the caller has
-        // answered the others.
+        // search would find nothing and say yes.
+        // The test of `Place` is only cautious. The halts that get here are a pause and the wait for the folder's own
+        // permissions, and under both the lists of awaited files stay valid. It makes a wait for one path last until
+        // the halt ends, or the whole folder shows the entry.
         if !self.may(Activity::Place) || self.index.position().index < goal.index {
             return Ok(Shown::NotYet);
         }

@@ -10,11 +10,18 @@ impl Engine {
         let now_ms = self.clock.now_ms;
         let applied = self.index.position().index;
         self.clients.content_reads.close_unused(now_ms);
+        // A *draft* is a file that a client writes in staging for a transaction. That of a dead client would keep its
+        // disk space until the next start.
         self.drafts_tick();
         // The leader measures the time of each lock, so it has to notice new and renewed ones.
         self.count_locks();
+        // A hook whose runner has stopped reporting has to count as stopped, or the status would hide its death.
         self.clients.hooks.pass_time(now_ms);
+        // The *roster* is the log's list of each host's hooks, from which a replaced host learns which it lacks. This
+        // takes the answer to this host's last report, and proposes what the roster still lacks.
         self.update_roster();
+        // Stores since when each mirror is away, so that a restart does not hide a dead one. That write is put off for
+        // a moment, so that many mirrors share it.
         self.mirrors_tick();
         self.clients.reads.refuse_late(now_ms, applied);
         // Approvals and rejections of another host's hold that got no answer. The client is told that the outcome is

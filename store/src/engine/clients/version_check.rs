@@ -81,6 +81,7 @@ impl VersionCheck {
         };
         let first = range.offset / CAT_PIECE_BYTES;
         let mut bytes = piece(first)?;
+        // The `min` is only defensive: the caller answers an offset at or past the end without reading.
         bytes.drain(..usize::try_from(range.offset % CAT_PIECE_BYTES).ok()?.min(bytes.len()));
         // The range began inside the first piece, and reaches into the next.
         if bytes.len() < range.len() {

@@ -141,7 +141,8 @@ impl Engine {
         // A version of the current file at this very path was found by both searches.
         rows.dedup_by_key(|row| row.key);
         for row in rows {
-            // One line beyond the limit shows that there are older ones.
+            // One line beyond the limit shows that there are older ones. Each search above ends at the limit, so older
+            // ones go unnoticed if the rows give exactly that many lines.
             if lines.len() > VERSIONS_MAX {
                 break;
             }

@@ -213,6 +213,7 @@ impl Engine {
         stat: &stat::Stat,
     ) -> Result<bool, Fatal> {
         let Some((id, record)) = record else { return Ok(false) };
+        // Only defensive: the root has no record, so it has returned above.
         if *id == FileId::ROOT {
             return Ok(true);
         }

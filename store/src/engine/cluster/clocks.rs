@@ -38,6 +38,7 @@ fn off(clocks: &[(NodeId, i64)]) -> Vec<(NodeId, i64)> {
     // The clock with the most clocks near it; the first one of several.
     let right = clocks.iter().map(|(_, one)| *one).rev().max_by_key(|one| with(*one));
     let Some(right) = right.filter(|one| with(*one) * 2 > clocks.len()) else {
+        // This test is only defensive: without a majority, some clocks are always apart, unless the list is empty.
         let apart =
             clocks.iter().any(|(_, one)| !clocks.iter().all(|(_, other)| is_near(*one, *other)));
         return if apart { clocks.to_vec() } else { Vec::new() };

@@ -143,8 +143,9 @@ impl Engine {
         }
     }
 
-    /// Sends this node's state to all after a difference. It does so once for each position, or two nodes that differ
-    /// would answer each other for ever.
+    /// Sends this node's state to all after a difference, so that every node can count. It does not answer twice in a
+    /// row at one position, or two nodes that differ there would answer each other for ever. Only the last position is
+    /// remembered, so differences at two positions in turn are answered each time.
     fn answer_difference(&mut self, mine: StateDigest) -> Result<(), Fatal> {
         if self.cluster.comparison.answered == mine.position {
             return Ok(());

@@ -69,15 +69,15 @@ fn judge(
 pub(in crate::engine) struct Comparison {
     /// The digests of this node at the last milestones.
     milestones: BTreeMap<Index, StateDigest>,
-    /// The last digest that each other member has reported. It stays after the member has left, and counts only at its
-    /// own position.
+    /// The last digest that each other member has reported. It counts only at its own position. It stays after the
+    /// member has left, and then still counts there, towards a majority of the present members.
     heard: BTreeMap<NodeId, StateDigest>,
     /// The last position that this node reported.
     pub(super) told: LogPosition,
     /// The earliest time of the next report.
     pub(super) next_tell_ms: u64,
     /// The last position at which this node sent its digest to all because of a difference. Without it, two nodes that
-    /// differ would answer each other for ever.
+    /// differ at that position would answer each other for ever.
     pub(super) answered: LogPosition,
     /// The members that differed when they were last compared.
     pub(super) differing: Vec<NodeId>,

@@ -51,7 +51,9 @@ impl Engine {
     /// Another node answered whether it has placed the edit.
     pub(in crate::engine) fn latency_response(&mut self, from: NodeId, response: &PeerResponse) {
         let asked = self.metrics.latency.landed_index();
-        // A late answer about an earlier edit does not count.
+        // A late answer about an earlier edit does not count, or the followed one would be timed too short. While
+        // `asked` is `None`, any index passes. That is harmless: `placed_by` does nothing before the followed edit has
+        // landed.
         if matches!(response, PeerResponse::Placed { index } if Some(*index) >= asked) {
             self.follow_until(Some(from));
         }

@@ -110,7 +110,8 @@ impl Engine {
     /// Takes an order that another node distributes, unless this node has the same or a later one.
     pub(in crate::engine) fn ordered(&mut self, order: &Order) -> Result<(), Fatal> {
         // Orders are repeated. An earlier time is an outdated order: an old pause would stop this node again after it
-        // has resumed. An equal time is the order that this node has, which need not be stored and logged again.
+        // has resumed. An equal time is taken for a repetition, which need not be stored and logged again. If two nodes
+        // give different orders the same time, each node keeps the one that it got first.
         if order.at_ms > self.cluster.pause.order.at_ms {
             let mut order = order.clone();
             cut(&mut order.node);

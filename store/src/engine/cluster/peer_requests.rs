@@ -39,7 +39,8 @@ pub enum PeerRequest {
     },
     /// The status of the node.
     NodeStatus,
-    /// Which of these contents the node lacks.
+    /// Which of these contents the node lacks. A node asks all members when it cannot fetch the content of a file that
+    /// it has to place. If all lack it repeatedly, the file gets an older version or is deleted, so that the wait ends.
     Contents {
         /// The contents that are wanted.
         contents: Vec<ContentId>,

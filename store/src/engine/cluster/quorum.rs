@@ -40,6 +40,8 @@ impl Engine {
 
     /// Whether no leader was known for so long.
     pub(in crate::engine) fn has_no_leader_for(&self, ms: u64) -> bool {
+        // The time since the last loss keeps growing after a new leader is found. Without the first test, a healthy
+        // cluster would refuse writes.
         !self.knows_leader() && self.cluster.quorum.lost_for_ms(self.clock.now_ms) >= ms
     }
 

@@ -39,8 +39,10 @@ impl Engine {
         Ok(self.why_unreplicated(&directory)?.map(RuleRefusal::Unreplicated))
     }
 
-    /// Sends the rules to the watcher, which needs the keys `open` and `writer`. The first says when a file that is
-    /// open for writing is reported. Below [`Level::RULES`] there are no rules, so the test only saves a message.
+    /// Sends the rules to the watcher, which needs two keys. `open` says when a file that is open for writing is
+    /// reported. `writer` marks the directories of services. There the watcher keeps looks and deletions in order, to
+    /// tell which files existed when a database was copied, and so must be sent with that copy. Below [`Level::RULES`]
+    /// there are no rules, so the test only saves a message.
     pub(in crate::engine) fn tell_watcher_rules(&mut self) {
         if self.index.level() >= Level::RULES {
             self.out.push_back(Outgoing::Watch(WatchRequest::Rules(self.index.rules().clone())));
@@ -53,7 +55,7 @@ impl Engine {
         log::debug!("event=rules_in_force count={}", self.index.rules().all().len());
         self.tell_watcher_rules();
         // If a directory has got another writer, this host's unsent and held changes in it are taken back, since the
-        // log would refuse them.
+        // log would refuse them. The steps below then compare the rows that they release by the new writers.
         self.writers_changed()?;
         // Changes that await approval go on if `hold=never` covers them now.
         self.release_exempt()?;

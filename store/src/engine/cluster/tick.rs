@@ -25,12 +25,17 @@ impl Engine {
     pub(in crate::engine) fn cluster_deadline(&self) -> Option<u64> {
         let ClusterState { retention, quorum, upgrade, pause, peer_statuses, .. } = &self.cluster;
         let now_ms = self.clock.now_ms;
-        // Each of these repeats a message or has a time limit: an unsent digest, clients without a leader, the level of
-        // a new cluster, an order to pause, and clients that wait for the status of other nodes.
+        // Each of these repeats a message or has a time limit, and would stand still on an idle node without ticks.
+        // A digest waits for its interval. Without a tick after that, the last position would not be reported.
         let waits = self.has_digest_to_send()
+            // Clients without a leader are refused after a time.
             || self.awaits_quorum()
+            // The founder of a new cluster tries to raise the level each second, until all members have answered or its
+            // first minute is over. It also holds its files back for the first seconds.
             || upgrade.waits_for_time()
+            // An order to pause or resume is repeated to the members that have not answered.
             || pause.waits_for_time()
+            // Clients stop waiting for the status of a silent node after a time.
             || peer_statuses.len() > 0;
         // Only the leader removes old versions. While it replays its log, `retention_tick` does not advance `next_ms`,
         // and a time in the past would make the loop spin.

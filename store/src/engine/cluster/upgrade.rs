@@ -46,8 +46,9 @@ impl Engine {
         }
         let Rules { level, newest } = self.rules();
         // The level is reached, or the cluster is no longer new and an admin has to decide, or this node is not the
-        // founder. `is_founding` only says that the state directory has a mark, a file with `newest` in its name. That
-        // is removed, or the next start would try again.
+        // founder. `is_founding` only says that the state directory has a mark. That is removed, or the next start
+        // would try again. The mark has `newest` in its name, so that a later release does not take a leftover one for
+        // its own: it would raise the level unasked, and close the way back.
         if newest <= level || self.clock.now_ms >= FOUNDING_MS || self.me != Members::FOUNDER {
             self.cluster.upgrade.is_founding = false;
             return Ok(founding_mark::remove(&self.disk.state, newest)?);

@@ -290,11 +290,11 @@ impl Engine {
         else {
             return Ok(false);
         };
-        // A file that is gone counts as `Known`. One whose content is not read yet may have a change of the service,
-        // which placing would displace.
+        // A file that is gone was deleted by the service, and placing would bring it back. One whose content is not
+        // read yet may have a change of the service, which placing would displace.
         let Actual::Known(actual) = self.actual(row)? else { return Ok(false) };
-        // These three decisions mean that the disk has a change to send: the service has made, changed or deleted the
-        // file.
+        // `Create` and `Propose` mean that the service has changed the file, and placing would displace that. `Delete`
+        // is only defensive: it needs a file that is gone, which was handled above.
         Ok(!matches!(
             reconcile(self.agreed(base.id)?.as_ref(), Some(base), Some(&actual)),
             Decision::Create | Decision::Propose(_) | Decision::Delete
@@ -353,7 +353,8 @@ impl Engine {
             return Ok(());
         }
         self.step_cuts(CutEvent::ServicesChanged)?;
-        // Only the writer takes cuts. A standby places all files as usual.
+        // Only the writer takes cuts. A standby places all files as usual. So does the writer of a turn without cuts
+        // (`cut_turn`): no cut would undo those files, and in `to_place` they would hold up the cuts of other services.
         let records =
             self.index.services().all().iter().filter(|record| {
                 record.cut_turn().is_some() && self.writers.is_own(&record.directory)

@@ -50,6 +50,9 @@ impl Engine {
             }
             // The note proves that this disk had all files. Without it, a restart could not go on with the cuts.
             CutEffect::NoteTurn(token) => noted_turns::add(&self.index, token)?,
+            // That note and the placed files must be durable before cuts are turned on. Otherwise a power outage could
+            // lose a file, and the next cut would delete it on all hosts. There is no delay, since the start of the
+            // service waits.
             CutEffect::Checkpoint => self.checkpoint_within(0),
             CutEffect::Began(directory) => self.hand_over_to_cuts(&directory)?,
             CutEffect::Ended { directory, uneven } => self.take_back(&directory, uneven)?,

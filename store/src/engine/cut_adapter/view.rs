@@ -42,6 +42,7 @@ impl CutView for Engine {
 
     fn meets(&self, condition: Condition<'_>) -> bool {
         match condition {
+            // During the replay, the turns in the log may be long over, so none is taken up.
             Condition::Live => self.is_live(),
             Condition::MaySend => {
                 // Before the first scan, changes from the time without a daemon are unknown. A halt that stops flushes
@@ -50,12 +51,21 @@ impl CutView for Engine {
                 // have to stay on this host.
                 self.has_scanned() && self.may(Activity::Flush) && !self.misses_rules()
             }
+            // Cuts are not turned on meanwhile. The first would send the files that the folder had before it joined,
+            // although they are not judged yet.
             Condition::Adopting => self.lifecycle.adoption.is_some(),
+            // The outage may have damaged unsynced files, so the first cut asks the history to keep the one before it.
             Condition::AfterOutage => self.lifecycle.outage.is_some(),
+            // Copies then go to memory and no patches are made, or a full writer could not send its last changes.
             Condition::ShortOfSpace => self.waits_for_space(),
+            // Files can then be cloned instead of copied, which shortens the pause.
             Condition::HasReflinks => self.disk.history.has_reflinks(),
+            // A single host makes no patches, since it has nobody to send them to.
             Condition::HasPeers => !self.peers().is_empty(),
+            // The proposal may still complete a cut. If that were called failed now, the next attempt could start from
+            // the wrong tree.
             Condition::Proposing => self.outbound.in_flight.is_some(),
+            // The log refuses the cuts of any host but the writer.
             Condition::Writes(directory) => self.writers.is_own(directory),
             Condition::HasAllOf(directory) => {
                 // A cut makes the log equal to the disk. So no file may be missing, or be suspected of damage by a
@@ -65,7 +75,10 @@ impl CutView for Engine {
                     && self.lifecycle.suspects.is_empty()
                     && self.lags.has_all_files_of(directory)
             }
+            // A scrub takes the file for corrupt. Rereading it would send the corruption to all hosts as an edit.
             Condition::Distrusts(id) => self.scrubs.distrusts(id),
+            // If the offer stalls while a peer has no room for the file, the cut hangs, and the status has to name that
+            // lack of room.
             Condition::OfferStalls(ticket) => self.contents.transfers.is_offer_stalled(ticket),
         }
     }

@@ -187,10 +187,11 @@ impl Step<'_> {
     /// Asks the log for a pin, again and again until it has answered. Returns the pin while it is still open.
     fn request_pin(&mut self, pin: LatePin) -> Option<LatePin> {
         match pin.answer.as_ref().map(Receiver::try_recv) {
-            // The log has decided. Only a request that has not reached it is repeated.
+            // The log has decided. A further request would only pin the loss twice, or be refused again.
             Some(Ok(Answer::File(_))) => None,
             Some(Err(TryRecvError::Empty)) => Some(pin),
-            // The request has failed, for example for lack of a leader.
+            // The request has failed, for example for lack of a leader. Giving up would leave the loss unprotected. If
+            // the log has taken it all the same, the repetition only adds a second snapshot.
             Some(_) => Some(LatePin { answer: None, due_ms: self.now_ms + PIN_AGAIN_MS, ..pin }),
             None if self.now_ms < pin.due_ms => Some(pin),
             None => {

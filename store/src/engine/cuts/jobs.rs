@@ -357,8 +357,9 @@ impl Step<'_> {
             {
                 service.unskipped = Some(path.clone());
             }
-            // The service only appends to it, with synchronous writes (which `into` implies). Once closed, such a file
-            // counts as a finished upload, and is sent from the folder without a copy.
+            // The service only appends to it. Once closed, such a file counts as a finished upload, and is sent from
+            // the folder without a copy. `into` adds the ordinary mode of I/O, which excludes nothing: the supervisor
+            // lists every appended file with that mode, since its size shows even an asynchronous write.
             if service.supervisor.open.get(&secured.stat.ino) == Some(&WriteAccess::Appends.into())
             {
                 service.habits.growing.insert(path.clone());

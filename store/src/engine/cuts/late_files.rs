@@ -20,7 +20,9 @@ use crate::securing::Obstacle;
 use crate::sqlite::SideFile;
 use crate::sqlite::files::may_be_database;
 
-/// Whether a draft has a changed SQLite database. Only then can a row name a late file.
+/// Whether a draft has a changed SQLite database. Only then can a row name a late file. A database without new bytes
+/// has only the rows of the last cut. Any other kind of file gets no such promise, so a second survey would only
+/// lengthen the pause.
 pub(super) fn has_commits(draft: &CutDraft) -> bool {
     draft.present().any(|(_, entry)| {
         entry.has_new_bytes() && entry.secured().is_some_and(|secured| secured.database.is_some())

@@ -280,7 +280,9 @@ impl ServiceCuts {
         self.attempt.as_ref().is_some_and(|attempt| attempt.is_at_rest)
     }
 
-    /// Whether no process of the service is left.
+    /// Whether no process of the service is left. All files in doubt are reread then, so that a move loses no late
+    /// write, and a flush outlasts failed attempts. The supervisor knows it first: in a planned move, the last cut is
+    /// taken while the turn still runs. `is_at_rest` covers a turn that is over, whose supervisor may be dead.
     pub(super) fn has_ended(&self) -> bool {
         self.is_at_rest() || self.supervisor.has_ended()
     }

@@ -130,8 +130,8 @@ impl<'a> Step<'a> {
         let Some((directory, mut service)) = self.cuts.services.remove_entry(directory) else {
             return Ok(());
         };
-        // The service is put back even after an error. Such an error ends the node, and the effects are dropped with
-        // it; the supervisor then ends a pause by its own clock.
+        // The service is put back even after an error, but nothing depends on that. Such an error ends the node, and
+        // the effects are dropped with it; the supervisor then ends a pause by its own clock.
         let result = work(self, &mut service);
         for (request, answer) in service.supervisor.take_answers() {
             self.effect(CutEffect::Answer(request, answer));
@@ -143,11 +143,14 @@ impl<'a> Step<'a> {
     fn take_event(&mut self, event: CutEvent<'_>) -> Result<(), Fatal> {
         match event {
             CutEvent::Pass => {
+                // A mass deletion may have waited in vain for new files that make up for it. The cut before it is then
+                // pinned as a snapshot. This is outside the loop, since the turn may be over by now. No cut waits for
+                // it.
                 self.review_holds();
                 for directory in self.cuts.services.keys().cloned().collect::<Vec<_>>() {
-                    // No attempt runs during a switch. The supervisor keeps a message waiting here, and an attempt can
-                    // ask for a pause only as the answer to that. So it comes before `Report`, which may use that
-                    // answer up.
+                    // `Switch` comes first, so that no attempt begins for cuts that are about to be turned off. An
+                    // attempt can ask for a pause only as the answer to the supervisor's waiting message. So `Advance`
+                    // comes before `Report`, which may use that answer up.
                     for task in [Task::Switch, Task::Advance, Task::Report] {
                         self.then(&directory, task);
                     }

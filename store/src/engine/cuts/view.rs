@@ -40,17 +40,18 @@ pub(in crate::engine) enum Condition<'a> {
     ShortOfSpace,
     /// The file system can clone a file, which is quicker than copying it.
     HasReflinks,
-    /// The cluster has other members. A single host makes no patches.
+    /// The cluster has other members. A single host makes no patches, since it has nobody to send them to.
     HasPeers,
     /// A proposal of this host is in flight. It may still complete a cut, so that cut cannot be called failed yet.
     Proposing,
-    /// This host is the writer of a directory.
+    /// This host is the writer of a directory. The log refuses the cuts of any other.
     Writes(&'a RelPath),
     /// The folder is known to have all files of a service. Otherwise the first cut would delete those that it lacks.
     HasAllOf(&'a RelPath),
     /// A scrub has found the file of a row corrupt, or suspects so. Rereading it would send the corruption as an edit.
     Distrusts(LocalId),
-    /// This offer of a file to the peers makes no progress.
+    /// This offer of a file to the peers makes no progress. If a peer has refused the file for lack of room, the others
+    /// will not make up for it, so the status names that cause. The cut goes on waiting.
     OfferStalls(Ticket),
 }
 
@@ -65,7 +66,9 @@ pub(in crate::engine) trait CutView {
     fn wall_ms(&self) -> u64;
     /// Whether a condition is true now.
     fn meets(&self, condition: Condition<'_>) -> bool;
-    /// The number of checkpoints in this run. When it rises, the folder and the index have become durable.
+    /// The number of checkpoints in this run. When it rises, the folder and the index have become durable. Cuts are
+    /// turned on only after a rise. Otherwise a power outage could lose placed files, and the next cut would delete
+    /// them on all hosts.
     fn checkpoints(&self) -> u64;
     /// Which hosts must hold a file before a cut with it is proposed.
     fn quorum(&self) -> Quorum;

@@ -95,7 +95,9 @@ impl Databases {
         self.all.contains_key(&id)
     }
 
-    /// The rows that are read by copies, or that a change waits for.
+    /// The databases that show signs of a program. Only these are checked for the status, which counts the outdated
+    /// ones and warns of commits that go to a conflict copy. A database with an idle connection can be at rest, and so
+    /// have no copies. Then only the change that waits for it (`waiting`) shows that it is in use.
     fn in_use(&self) -> BTreeSet<LocalId> {
         self.all.keys().chain(self.waiting.keys()).copied().collect()
     }

@@ -155,6 +155,9 @@ impl Engine {
         let mut change = self.take_waiting(local);
         let now_ms = self.clock.now_ms;
         let staging = &self.disk.staging;
+        // Before a version is written into an open database, the attempt hashes what is there. If that is not the row's
+        // content (`replaces`), it answers `Edited`. Otherwise a commit that left the times as they were would be
+        // overwritten unsent.
         let version = staged.map(|(name, content)| StagedVersion {
             staging,
             name,

@@ -246,12 +246,13 @@ impl Engine {
     }
 }
 
-/// Deletes a file only if it surely is a side file, and its database surely is gone. The first look saves the other
-/// calls in the usual case that there is no such file. Otherwise it could be a user's file that merely has such a name,
-/// or hold the commits of a living database.
+/// Deletes a side file whose database is gone.
 fn remove_orphan(dir: &Dir, name: &Name) {
+    // The first look only saves the other calls in the usual case that there is no such file.
     if dir.look(name).may_exist()
+        // Unless it surely is a side file, it could be a user's file that merely has such a name.
         && let Found::Present(database) = dir.database_beside(name)
+        // Unless the database surely is gone, the side file could have its commits.
         && dir.look(&database) == Found::Absent
         && dir.unlink(name).is_ok()
     {

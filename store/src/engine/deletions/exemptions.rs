@@ -73,8 +73,9 @@ pub(super) fn repository_of_refs(directory: &RelPath) -> Option<RelPath> {
 /// (gitrepository-layout(5)).
 pub(super) fn is_loose_object(directory: &Name, name: &Name) -> bool {
     let is_hex = |name: &Name| name.as_bytes().iter().all(u8::is_ascii_hexdigit);
-    // The match is exact, since an ordinary file that passed for an object would be deleted without the guard. The hash
-    // has 40 or 64 digits, of which the directory takes two.
+    // The hash has 40 or 64 digits, of which the directory takes two. A looser test would let ordinary files pass for
+    // objects, and be deleted without the guard. The names further up are not checked, so another store with this
+    // layout and a `.pack` file in its `pack` passes as git's.
     directory.as_bytes().len() == 2
         && matches!(name.as_bytes().len(), 38 | 62)
         && is_hex(directory)
@@ -90,8 +91,9 @@ pub(super) fn is_part_of_pack(directory: &Name, name: &Name) -> bool {
 
 /// Whether one of git's files may be in a directory. A look that fails does not count as absence.
 ///
-/// Callers ask about `packed-refs` and `HEAD`, and about `index.lock`, which shows that a git command is running. After
-/// a failed look they go on as if the file were there, so `is_packed_on_disk` then exempts the deletion of a ref.
+/// For `index.lock`, which shows that a git command is running, that only prolongs a wait with a time limit. For
+/// `HEAD`, a directory is taken for a repository, whose files `is_sound` checks. For `packed-refs` it is not the
+/// cautious answer: `is_packed_on_disk` then exempts the deletion of a ref, so the guard of a cut does not count it.
 pub(super) fn has_of_git(folder: &Folder, directory: &RelPath, name: &str) -> bool {
     folder.look(&directory.join(&Name::made(name.to_owned()))).may_exist()
 }

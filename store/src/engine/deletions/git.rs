@@ -236,11 +236,11 @@ impl Engine {
                 .is_some_and(|(_, list)| list.seen.is_some()))
     }
 
-    /// Whether a row was a ref that `packed-refs` has now with the same value. `read` caches the values of each
+    /// Whether a row was a ref whose value `packed-refs` has now. Names are not compared: any packed ref with that
+    /// value keeps the commits, although the name of the deleted one may be lost. `read` caches the values of each
     /// repository.
     ///
-    /// A ref with a newer value than the packed one would lose its commits, so it is not enough that `packed-refs`
-    /// exists.
+    /// It is not enough that `packed-refs` exists: a ref with a newer value than the packed one would lose its commits.
     fn is_packed_ref(
         &self,
         row: &Placed,

@@ -335,6 +335,8 @@ impl Engine {
         // decision says nothing about the histories, and a new count would let overwrites pass that are still held.
         let mut decided = holds.iter().filter_map(|number| self.deletions.held.holds.get(number));
         if decided.any(HoldFacts::lacks_room) {
+            // An approval starts that count anew, or the next overwrite would be held again. A rejection keeps it,
+            // since the histories are still full.
             self.overwrites_decided(verdict);
         }
         let mut summaries = holds.iter().filter_map(|number| self.deletions.summaries.get(*number));

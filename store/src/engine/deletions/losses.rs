@@ -112,6 +112,8 @@ impl Engine {
             let Some(record) = self.index.record(file)? else { continue };
             let directory = match directories.remove(&record.parent) {
                 Some(known) => known,
+                // A directory has no path if moves have made that too long. Its files are then taken to lie at the top
+                // of the folder. Skipping them would let their deletions pass without being counted.
                 None => self.index.path_of(record.parent)?.unwrap_or_default(),
             };
             let path = directory.join(&record.name);

@@ -501,8 +501,10 @@ impl Engine {
             (Decision::Delete, _) | (Decision::Create, None) => true,
             // A directory is held only for a rename that would make many of its files ignored.
             (Decision::Propose(parts), _) if row.is_seen_directory() => parts.place == Part::Change,
-            // The file leaves the hold if it has its old content again, or has become a busy file. So it does if
-            // another host has edited it: the held version then becomes a conflict copy, and displaces nothing.
+            // The file leaves the hold if it has its old content again, since nothing is displaced then. So it does if
+            // it is now sent from a copy: a database or log in use would stop replicating until a person decides. Many
+            // recent versions (`is_busy_file`) do not free a file that is held already. It also leaves if another host
+            // has edited it: the held version then becomes a conflict copy, and displaces nothing.
             (Decision::Propose(parts), Some(base)) => {
                 parts.content == Part::Change
                     && !self.is_sent_from_copy(id)

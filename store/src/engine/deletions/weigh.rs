@@ -236,7 +236,7 @@ impl Engine {
             }
         }
         // A new hold takes deletions that merely passed the check back out of the outbox, as the start of the same
-        // accident. These are approved, so that they stay out.
+        // accident. These are marked as approved, so that they stay in the outbox and are sent.
         for id in &passing {
             self.pending.approve_deletion(*id);
         }

@@ -123,7 +123,10 @@ impl Engine {
             [(&mut lists.access, agreed.access), (&mut lists.default, agreed.default)]
         {
             let (Some(now), Some(agreed)) = (now, agreed) else { continue };
-            // Only a list with such a number is rewritten. It then gets the entries that were left out too.
+            // The row tells left-out entries from removed ones by comparing the list with what `as_held` predicts, so
+            // an ordinary list stays as it was read. `as_held` knows no kept numbers, so a list with one counts as it
+            // is read here. It needs the names and the left-out entries of `wanted`, or their lack would be sent as an
+            // edit.
             if stand_ins.with_names_of(now, &agreed, accounts) != *now {
                 *now = stand_ins.as_meant(now, &agreed, accounts);
                 now.add(&agreed, |kind, who| accounts.id_of(kind, who) == Ok(None));

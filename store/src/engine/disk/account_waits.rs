@@ -18,7 +18,8 @@ impl UnnamedRows {
         self.0.is_empty()
     }
 
-    /// Ends the wait of a row. A look-up that no row waits for is not repeated any more.
+    /// Ends the wait of a row. A look-up that no row waits for is not repeated any more. A row waits for one look-up at
+    /// a time; all are searched only because there is no index by row.
     pub(in crate::engine) fn remove(&mut self, id: LocalId) {
         self.0.retain(|_, (_, rows)| {
             rows.remove(&id);

@@ -77,7 +77,9 @@ impl FormerTimes {
         }
     }
 
-    /// Takes what is known of a directory that is not being emptied any more.
+    /// Takes what is known of a directory that is not being emptied any more. Unlike `removing`, this does not test the
+    /// age of the note: no new series of removals begins, and without the note the directory would keep the time of the
+    /// last removal.
     pub(super) fn take(&mut self, id: LocalId) -> Option<FormerTime> {
         self.all.remove(&id)
     }

@@ -90,10 +90,13 @@ pub(super) struct DiskState {
     pub(super) history: Arc<HistoryStore>,
     /// Open directories, by their rows.
     pub(super) dirs: HashMap<LocalId, Arc<Dir>>,
-    /// Whether the rows describe this folder, and whether it is still there.
+    /// Whether the rows describe this folder, and whether it is still there. While it is gone, nothing is placed or
+    /// proposed, or its files would be deleted on all hosts.
     pub(super) standing: Standing,
     /// The directories whose modification time has to be sent or set.
     pub(super) times: DirectoryNotes,
+    /// The times of directories from before the daemon removed their entries. A deleted directory that stays for its
+    /// ignored files gets that time back, or `ls -t` would show the remains of an old release as the newest.
     former_times: FormerTimes,
     /// The extended attribute with cluster and node by which a start recognises the folder, if the file system keeps
     /// it. Each checkpoint sets it again if a tool has removed it.
@@ -101,7 +104,8 @@ pub(super) struct DiskState {
     pub(super) owners: Owners,
     /// The rows that wait for the name service.
     pub(super) unnamed: UnnamedRows,
-    /// Rows whose access lists were too long for the log when they were last compared.
+    /// Rows whose access lists were too long for the log when they were last compared. An alarm names them, since only
+    /// the owner has access to these files on the other hosts.
     long_lists: BTreeSet<LocalId>,
     /// How far the one-time scan for access lists is.
     pub(super) lists_read: AccessListScan,

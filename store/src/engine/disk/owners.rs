@@ -53,7 +53,8 @@ pub(in crate::engine) struct Owners {
     verdicts: Verdicts,
     backlog: Backlog,
     pub(super) stand_ins: StandIns,
-    /// Whether the file system lets the daemon give files to a number, for those that were tried.
+    /// Whether the file system lets the daemon give files to a number, for those that were tried. No correction to a
+    /// refused number is begun, since it would never end. The answers are kept because each trial makes a file.
     givable: BTreeMap<(AccountKind, u32), bool>,
 }
 

@@ -253,7 +253,8 @@ fn reaches(staging: &Dir, folder: &Dir) -> Result<bool, FolderError> {
     match exchanged {
         // Only this error says that the two are on different mounts, so only for it would another place help.
         Err(error) if error.errno() == Errno::XDEV => Ok(false),
-        // Other errors are reported when the directory is used.
+        // Another error of the rename or the exchange is reported when the directory is used. If a probe could not be
+        // made, the start has failed above.
         _ => Ok(true),
     }
 }

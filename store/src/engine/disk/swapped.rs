@@ -16,7 +16,8 @@ pub(in crate::engine) enum Moved {
     Expected,
     /// Another one; it is back at its former name.
     OtherReturned,
-    /// Another one; its former name was taken meanwhile, so it stays at the new one.
+    /// Another one; its former name was taken meanwhile, so it stays at the new one. It is a user's entry, and must not
+    /// get the row. The caller has the watcher examine it there, or returns it from quarantine to the folder.
     Other,
     /// It could not be examined, and is back at its former name.
     Unknown(FolderError),

@@ -36,7 +36,8 @@ fn ids_of(dir: &Dir, name: &Name) -> Result<FileIds, FolderError> {
 
 impl Engine {
     /// Why a forgotten content is, or may be, on its way into the history, in words for the status. While there is such
-    /// a reason, clearing the history is not final. Clears staging meanwhile.
+    /// a reason, clearing the history is not final. Any one reason suffices, so only the first is named, and staging is
+    /// cleared when no other is left.
     pub(super) fn forget_obstacle(
         &mut self,
         through: Index,

@@ -29,6 +29,8 @@ pub(super) struct Forgetting {
 /// The removal of all that was forgotten up to an entry.
 #[derive(Debug)]
 struct Purge {
+    /// The last `forget` that it covers. A later one starts a new purge, since the steps so far have passed over its
+    /// contents.
     through: Index,
     step: PurgeStep,
     /// Whether nothing could bring a forgotten content into the history any more when the steps began. If not, a
@@ -40,7 +42,8 @@ struct Purge {
     log: LogErasure,
     /// Why the steps have to be repeated.
     waits: Option<String>,
-    /// No step is taken before this time.
+    /// No step is taken before this time. It is set only when the disk has refused a step, which would otherwise fail
+    /// and be logged at each tick.
     next_ms: u64,
 }
 

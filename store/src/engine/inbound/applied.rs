@@ -100,6 +100,8 @@ impl Engine {
                 self.touch_all(&change, &touched)?;
                 if is_awaited {
                     self.settle_landed()?;
+                    // After a bulk batch, the peers are asked whether they have placed the one before, and further
+                    // batches may wait for that. Only this node's own batches are paced.
                     self.pace_bulk(change.ops.len())?;
                 } else if origin != self.me && !touched.is_empty() && self.is_live() {
                     // Another host is making changes. This one sends bulk work in small batches then, so that the

@@ -41,7 +41,7 @@ pub(super) enum Hashed {
     Unknown,
     /// Another step is needed.
     InPart,
-    /// A read has failed.
+    /// A read has failed. The file may be an edit, so it returns to the folder like an unknown one.
     Unreadable,
 }
 

@@ -38,7 +38,8 @@ impl Incoming {
         self.total + data.len() <= INCOMING_BYTES_MAX
     }
 
-    /// Whether a small content of the greatest size would fit.
+    /// Whether a small content of the greatest size would fit. Only then is a fetch allowed to bring its bytes into
+    /// memory. Otherwise they could arrive without room, and would have to be fetched again.
     pub(super) fn has_room_for_any(&self) -> bool {
         u64::try_from(INCOMING_BYTES_MAX.saturating_sub(self.total))
             .is_ok_and(|room| room >= INLINE_BYTES_MAX)

@@ -177,7 +177,8 @@ impl Engine {
 
     /// Proposes to delete a file whose content is lost. The deletion names the lost version, so a newer one wins over
     /// it. It goes the way of a client's write, but nobody waits for the answer. Each search proposes it at most once,
-    /// and a second deletion has no effect.
+    /// since `ContentSearch::lost` hands out a verdict only once. The deletion from a later search has no effect if the
+    /// file is gone by then.
     fn give_up_file(&mut self, id: FileId, record: Record) {
         let reply = Box::new(|answer| log::debug!("event=file_given_up answer={answer:?}"));
         let request = Request { query: Query::Status, freshness: Freshness::Local, reply };

@@ -118,7 +118,8 @@ pub(super) struct Inbound {
     pub(super) incoming: Incoming,
     pub(super) repeated: RepeatedContents,
 
-    /// The last row in quarantine that was swept; the next sweep goes on behind it.
+    /// The last row in quarantine that was swept; the next sweep goes on behind it. A sweep is bounded, so rows that
+    /// have to stay would otherwise keep it from ever reaching the later ones.
     swept: LocalId,
     /// Large files in quarantine that are hashed in part.
     hashes: DisplacedHashes,
@@ -130,11 +131,14 @@ pub(super) struct Inbound {
     pub(super) stranded: BTreeMap<Name, (Seen, Option<Base>)>,
     /// Rows whose attributes an error has left partly set. That part must not be sent as a user's edit.
     pub(super) half_set: attributes::HalfSet,
-    /// The operations of this node's committed proposal, until its entry is applied.
+    /// The operations of this node's proposal while its entry is being applied. Each is matched with its outcome, or
+    /// its row would get no new base, and its next edit would conflict with this one.
     landed: Vec<Flight>,
     landed_rows: LandedRows,
     /// Versions that this run has placed.
     pub(super) placed_count: u64,
+    /// Attempts to place a file in this run. The loop takes no further entries in a turn once this has grown by a
+    /// limit, or a burst from the log would keep clients and local edits waiting.
     tried_count: u64,
     /// New files that were tried since placing last checked for space. To save work, only every few of them are
     /// checked.

@@ -130,6 +130,7 @@ impl Engine {
                 // That is found by the base, which goes next.
                 self.edit_arrived(&row)?;
                 if let Some(base) = row.base.take() {
+                    // The file has no row now, so it has to be placed anew. `set_row` below would queue it too.
                     self.inbound.unplaced.insert(base.id);
                 }
             }
@@ -268,7 +269,8 @@ impl Engine {
         if let Some(former) = former.filter(|former| former.id != file)
             && self.index.record(former.id)?.is_some()
         {
-            // The edit became a file of its own, and no row stands for the former one now.
+            // The edit became a file of its own, and no row stands for the former one now, so that has to be placed
+            // anew. `set_row` below would queue it too.
             self.inbound.unplaced.insert(former.id);
         }
         self.inbound.unplaced.remove(file);
@@ -423,6 +425,8 @@ impl Engine {
 fn displaced_by(record: &Record, row: &Placed) -> Option<Placed> {
     let mut row = Some(row).filter(|row| row.parent == LocalId::QUARANTINE)?.clone();
     if let Some(base) = &mut row.base {
+        // A row counts as evicted while its base has its name in quarantine. It would then stand for the file again,
+        // and take it from the other row. The log's place also says where an edit in it belongs.
         base.view.place = Place { parent: Some(record.parent), name: record.name.clone() };
     }
     Some(row)

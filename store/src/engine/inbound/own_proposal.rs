@@ -132,7 +132,8 @@ impl Engine {
     ) -> Result<BTreeSet<LocalId>, Fatal> {
         let mut missed = BTreeSet::new();
         for ProposedRow { id, what, facts } in note.rows.iter().flatten() {
-            // A note from an older release has no `after`, so its effects cannot be told from earlier ones.
+            // A note from an older release has no `after`, so its effects cannot be told from earlier ones. Its rows
+            // are missing from the result, which does no harm: only `land_in_state` reads that, for a note of this run.
             let (Some(row), Some(after)) = (self.row(*id)?, note.after) else { continue };
             let sought = Sought { id: *id, row, facts, after };
             match self.fate_of(&sought, *what)? {

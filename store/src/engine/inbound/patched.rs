@@ -342,6 +342,8 @@ impl Engine {
         // The time of the write is no edit.
         base.view.attributes.mtime = stat.mtime;
         self.inbound.placed_count += 1;
+        // The job has synced the blocks, but not the file's times, which are set below. The next checkpoint syncs the
+        // file like any other that was placed.
         self.lifecycle.unsynced.insert(*local);
         self.set_row(*local, Some(&row))?;
         // A possible change by a user is compared first: the log's attributes must not overwrite it. Such a change may

@@ -87,8 +87,9 @@ impl Engine {
             && self.may(Activity::Place)
     }
 
-    /// Places the files that waited for this small content, which a peer has sent. Files beyond the bounds of a pass
-    /// and of memory get no copy of their own, and share one.
+    /// Places the files that waited for this small content, which a peer has sent. If several wait, those beyond the
+    /// bounds of a pass and of memory get no copy of their own, and share one. A single file without room has its
+    /// content fetched again, into staging.
     pub(in crate::engine) fn bytes_came(
         &mut self,
         content: ContentId,
@@ -304,6 +305,7 @@ impl Engine {
 
     /// Brings a file that is on this disk to the agreed version.
     fn update_file(&mut self, local: LocalId, id: FileId, record: &Record) -> Placing<()> {
+        // Only defensive: the folder itself has no record, so it never gets here.
         if local == LocalId::ROOT {
             return Ok(());
         }
@@ -583,6 +585,7 @@ impl Engine {
         };
         // Other metadata than expected means that a user wrote to it at the last moment: its content is unknown.
         let body = if seen.stat.same_content_hint(&stat) { seen.body.clone() } else { None };
+        // Clearing the former body has no effect: `self.seen` takes over only the owner and the attributes.
         let seen = Seen { body: None, ..seen };
         let seen = self.seen(stat, body, Some(&seen));
         // True for a database with a write-ahead log that cannot go to the history like any other file: it went to

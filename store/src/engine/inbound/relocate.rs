@@ -21,7 +21,9 @@ use crate::engine::row_view::place_in_log;
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed, RowState, Seen};
 
-/// The most rows below a deleted directory that are searched for those that move out of it.
+/// The most rows below a deleted directory that are searched for those that move out of it. The engine does nothing
+/// else during the search. In a larger directory none is evicted, and the file that needs its name goes on waiting
+/// until the entries have left.
 const CYCLE_ROWS_MAX: usize = 65_536;
 
 impl Engine {
@@ -338,6 +340,8 @@ impl Engine {
             self.settle(local)?;
             return Err(WaitReason::Row(local).into());
         }
+        // The row has just taken in the file's present attributes. If a user has changed them, this queues that edit. A
+        // row with the attributes of its base is not compared, since the caller goes on placing it.
         self.settle_touched(local, &row)?;
         Ok(())
     }

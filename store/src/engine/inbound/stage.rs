@@ -120,7 +120,8 @@ impl Engine {
         self.stash(content, &data)?;
         self.inbound.incoming.remove(id);
         if u64::try_from(data.len()).is_ok_and(|len| len <= INLINE_BYTES_MAX) {
-            // The file may turn out not to need it, and then it has to be cleared from staging.
+            // The file may turn out not to need it, and then it has to be cleared from staging. A larger content is a
+            // client's write, which may carry up to `PUT_BYTES_MAX` in its entry. That one is not noted here.
             self.contents.staging_gc.stashed(content);
         }
         Ok(())

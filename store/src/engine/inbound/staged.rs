@@ -55,6 +55,7 @@ pub(in crate::engine) fn content_of_whole(name: &Name) -> Option<ContentId> {
 }
 
 /// The name in staging of a new version: file, version, and the hash of the content or link target that it should have.
+/// The version only keeps the names of two versions apart. A start reads just the file and the hash.
 pub(in crate::engine) fn staged_file_name(
     id: FileId,
     record: &Record,

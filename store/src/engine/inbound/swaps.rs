@@ -219,6 +219,9 @@ impl Engine {
         self.pending.release(local);
         self.set_row(local, Some(&moved))?;
         self.move_entries(Some(other), &source, local, &target, MERGED_DEPTH_MAX)?;
+        // The merged directory is at the successor's former name now. If it can be neither removed nor moved, it stays
+        // there with what is left in it, and its row counts as missing, like that of any directory that has left its
+        // place.
         if from.rmdir(&row.name).is_ok() {
             self.drop_merged(other)?;
         } else if let Ok(name) = self.move_beside(&from, &row.name, parent, &to, &record.name) {

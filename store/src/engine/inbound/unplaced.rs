@@ -51,8 +51,9 @@ impl Unplaced {
     }
 
     /// Adds a file of which nothing says which entry has outdated it, as when a host joins again with its old folder.
-    /// It waits since the first entry after `floor`, so that no further one counts as placed before it is. What was
-    /// reported is not taken back. A file that waits already keeps its index.
+    /// It waits since the first entry after `floor`, so that no further one counts as placed before it is. If `now` is
+    /// earlier, it waits since `now`, and the reported index goes down: otherwise a wait for the current entry would
+    /// succeed without this file. A file that waits already keeps its index.
     pub(in crate::engine) fn insert_overdue(&mut self, id: FileId) {
         self.queue.insert(id);
         self.waits_since(id, self.now.min(self.floor.next()));

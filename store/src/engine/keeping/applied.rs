@@ -44,10 +44,14 @@ impl Engine {
                     (Body::File { content, .. }, Some(data), _) => {
                         self.disk.history.pack(*content, data);
                     }
-                    // A large content that a client wrote. Unlike a program's edit, it is in staging now.
+                    // A large content that a client wrote, which always comes as a `Transact`. Unlike a program's edit,
+                    // it is in staging now, where it cannot change while it is copied.
                     (Body::File { content, size }, None, Op::Transact(_)) => {
                         self.keep_put(*content, *size);
                     }
+                    // Directories and symlinks have no bytes to keep. A program's large file is left to the other
+                    // nodes, which keep it when they replace it. That of a cut gets no copy either, since most versions
+                    // of a service are not meant to be kept.
                     _ => {}
                 }
             }

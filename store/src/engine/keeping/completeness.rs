@@ -56,8 +56,9 @@ impl Engine {
         rows.retain(|row| row.key.index > bottom);
         let mut next = rows.get(ROWS_PER_STEP - 1).map(|row| (top, row.key, row.wall_ms));
         // A large file that a program here overwrote or deleted left no copy on this node. The other nodes are expected
-        // to keep it, so no row that this node displaced counts as a gap; they are not asked. In a cluster of one,
-        // these rows count too.
+        // to keep it, so no row that this node displaced counts as a gap; they are not asked. The size is not tested,
+        // so a small version passes too, even if the history has dropped its copy. In a cluster of one there is no
+        // other node, so these rows count, or the history would always seem complete.
         let is_alone = self.peers().is_empty();
         for row in rows.iter().filter(|row| is_alone || row.displaced_by != self.me) {
             if self.lacks_version(row)? {

@@ -45,6 +45,8 @@ impl Lags {
             }
             // This run has not followed the entries of these files, so only their newest versions are known.
             view.visit_lacking(&mut |id, paths, index| {
+                // A file that is in the set keeps the entry that was noted for it. `index` is only a guess, and an
+                // earlier one would replace that entry. Otherwise the filter changes nothing.
                 for service in self.at(paths).filter(|service| !service.lacking.contains(id)) {
                     service.lacking.insert(id, index);
                 }

@@ -24,7 +24,9 @@ pub(in crate::engine) struct Moment {
 #[derive(Debug)]
 pub(in crate::engine) struct Service {
     pub(in crate::engine) directory: RelPath,
-    /// If this host is its writer: since when, in milliseconds since 1970.
+    /// If this host is its writer: since when, in milliseconds since 1970. The time is not used for the lag. It is
+    /// passed on to the watcher, which looks for open files that the service has written, and passes over those last
+    /// modified before then.
     pub(in crate::engine) own_since_ms: Option<u64>,
 }
 

@@ -128,6 +128,7 @@ fn write_note(index: &IndexDb, note: AdoptionNote) -> Result<(), Fatal> {
 /// The adoption that this run begins or continues.
 pub(super) fn under_way(index: &IndexDb) -> Result<Option<Adoption>, Fatal> {
     let bytes = meta_of(index, ADOPTING_ROW)?;
+    // Only `write_note` writes this row, so it is expected to decode. One that does not counts as no adoption.
     let note = bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok());
     let earlier_start = FormerStarts::load(index)?.and_then(|starts| starts.earlier);
     Ok(note.map(|note| Adoption { note, earlier_start, unread: None, unknown: BTreeSet::new() }))

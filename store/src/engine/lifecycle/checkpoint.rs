@@ -94,7 +94,8 @@ impl Engine {
         let Some(since) = self.inbound.unplaced.since() else { return self.index.position().index };
         let before = Index::new(since.get().saturating_sub(1));
         // The files of a state that was taken over are of older entries than `since`. If the floor passed them, each
-        // large one would need a sync of its own when it is placed.
+        // large one would need a sync of its own when it is placed. For a few files those syncs are cheap, so the floor
+        // may rise. It stays below `since` in any case: a power outage may tear the files that are placed later.
         let is_many = self.inbound.unplaced.len() > LATE_FILES_MAX;
         if is_many { before.min(self.lifecycle.checkpoint.floor.index) } else { before }
     }

@@ -95,12 +95,14 @@ impl Engine {
             let to = self.discarded(&path)?;
             // The journal or write-ahead log of a database belongs to that file, and must not meet the cluster's
             // version.
+            // They are listed before the move, while the database beside them still shows what they are.
             let side_files = self.side_files_of(&dir, &row.name);
             move_aside(&dir, &row.name, &to)?;
             side_files.iter().try_for_each(|name| move_aside(&dir, name, &to))
         });
         match moved {
-            // If the file is gone already, its row still has to go, or it would be proposed.
+            // If the file is gone already, its row still has to go, or it would be proposed. A side file that has
+            // vanished since it was listed ends here too; the side files after it are then not moved.
             Ok(()) | Err(FolderError::Absent(_)) => {
                 let to = self.disk.state.path_of(DISCARDED);
                 log::warn!("event=discarded path=\"{path}\" to=\"{}/{path}\"", to.display());

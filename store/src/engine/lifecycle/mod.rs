@@ -122,9 +122,11 @@ pub(super) struct Lifecycle {
     pub(super) outage: Option<Outage>,
     /// What that outage may have undone. It is known once the log is applied.
     outage_span: Option<outage_matching::OutageSpan>,
-    /// Whether a part of the folder was out of reach of the last walk after that outage.
+    /// Whether a part of the folder was out of reach of the last walk after that outage. When it comes within reach,
+    /// another walk has to end before the outage is closed, or leftovers there would be sent as edits.
     has_unscanned: bool,
-    /// The files whose inodes were not found after that outage, by inode number and birth time.
+    /// The files whose inodes were not found after that outage, by inode number and birth time, since numbers are
+    /// reused. One that turns up under another name is recognised by this, and is not sent as a new file.
     unfound: BTreeMap<(u64, Time), FileId>,
     /// How many files this run has restored or taken up after an unclean stop, for the status.
     pub(super) recovered: u64,

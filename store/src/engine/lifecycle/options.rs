@@ -21,7 +21,8 @@ pub struct EngineOptions {
     pub me: NodeId,
     /// Its name.
     pub name: String,
-    /// This run of the node.
+    /// This run of the node. Its proposals carry it, so that a replayed entry of a former run is not taken for this
+    /// run's proposal or opening entry.
     pub incarnation: Incarnation,
     /// The users' folder.
     pub folder: Folder,

@@ -279,7 +279,9 @@ impl Engine {
             let rank = (known, is_here, is_free);
             // A directory that has left this name, and had none of the entries, is not this one: a user made this one.
             let is_plausible = known > 0 || is_here || entries.is_empty();
-            // The list is newest first and is read backwards, so with `>=` the newest wins a tie.
+            // `states` begins with those of the row's own parent, the newest first. Those from other sources follow. It
+            // is read backwards, so with `>=` that newest state wins a tie. Of more than `HOLDERS_MAX` states, the
+            // first ones are not tried.
             if is_plausible && best.as_ref().is_none_or(|(most, _)| rank >= *most) {
                 best = Some((rank, state));
             }

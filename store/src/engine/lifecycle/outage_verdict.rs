@@ -100,9 +100,10 @@ impl OutageTimes {
 
     /// Whether the run before the outage can have made a change with the change time `changed`.
     pub(super) fn may_be_daemons(self, changed: Time, placement: Placement) -> bool {
-        // Without a reboot a user can act right after the last journal write, so the last step gets no margin.
         // `is_late` counts only for a file whose row survived, and that file's step was over before the row was
-        // written.
+        // written. So the margin of `last_step` is only a precaution. After a reboot it costs next to nothing, since
+        // `is_after_reboot` recognises what a user has done since. Without a reboot a user can act right after the last
+        // journal write, and the margin would have that change undone.
         let is_late = if self.has_rebooted() {
             changed > self.last_step()
         } else {

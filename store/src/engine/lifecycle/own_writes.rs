@@ -103,10 +103,12 @@ impl Engine {
             return Ok(());
         }
         // A torn file must not get this base, or it would replace the sound version on all nodes. SQLite recovers a
-        // database by itself, and its times need not show commits, so its age is not tested. In a directory of which
-        // this node is the only writer, the file's times have to show an edit. Elsewhere the row keeps its base, and an
-        // edit becomes a conflict copy.
+        // database by itself, and its times need not show commits, so its age is not tested. A file of a database's
+        // size that cannot be examined counts as one, at the risk that it is torn: without this base, a database would
+        // lose its name to its own older version.
         if self.open_database(row).may_exist()
+            // In a directory of which this node is the only writer, the file's times have to show an edit. Elsewhere
+            // the row keeps its base, and an edit becomes a conflict copy.
             || (self.own_directory(id)?.is_some() && self.is_edit_despite_outage(row, file)?)
         {
             // Only content and time are known to have come from this disk. With the log's place or mode in the base, a

@@ -77,7 +77,9 @@ impl Engine {
     }
 
     /// The first scan is complete, so all racy files are being read. A large one is read even after a restart, since
-    /// its row has lost its content. A small one only awaits a look of the watcher.
+    /// its row has lost its content. A small one only awaits a look of the watcher, which is not stored. The stored
+    /// time goes only with the next checkpoint, so after a kill before that, the next run reads the file. If a
+    /// checkpoint and the end of the run both come before the look, the file is not read again.
     pub(in crate::engine) fn end_racy(&mut self) -> Result<(), Fatal> {
         match std::mem::take(&mut self.lifecycle.racy).since {
             Some(_) => self.drop_meta(RACY_ROW),

@@ -256,6 +256,9 @@ impl Engine {
         self.recover_kept_wals()?;
         // The last run may have made a read-only directory writable to place a file in it.
         self.close_left_open(&noted)?;
+        // Files that changed just before the last stop may hide a write under the same times, so the first scan reads
+        // them again. The time of that stop comes from the former journals, and has to be stored before they are
+        // removed below.
         self.begin_racy()?;
         self.load_rotten()?;
         // By the stamp, a later start notices a disk snapshot from before this one.

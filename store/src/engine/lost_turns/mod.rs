@@ -45,7 +45,9 @@ impl LostTurns {
         rules: &RuleSet,
     ) -> BTreeMap<RelPath, Index> {
         // Only the latest turn of a service can be `unsent`. So a turn leaves this list when it is sent, or when the
-        // next one begins. The list as it was is then searched for lost turns.
+        // next one begins. The next turn begins by the very change of the rule that names its writer, so both show in
+        // the same call. The former list is therefore searched for lost turns. One that is still in the new list has
+        // this node as its writer, and is not returned.
         let unsent = services.all().iter().filter_map(|record| {
             let turn = record.unsent().filter(|turn| turn.node == node)?;
             Some((record.directory.clone(), turn.token))

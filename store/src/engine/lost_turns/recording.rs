@@ -77,7 +77,9 @@ impl DirectoryListing {
             };
             listing.changed = listing.changed.max(stat.ctime);
             let Some(EntryFacts { attributes, logged }) = view.facts(&path, &stat)? else {
-                // An unreadable directory has no body in the list, so its entries would have no directory to go into.
+                // Its attributes are unknown, so it is listed without a body. That holds even for a directory whose
+                // names could be read. The export would have no directory to put its entries into, so the record lacks
+                // them too, including unsent files.
                 waiting.retain(|(below, _)| !below.is_within(&path));
                 listing.entries.push(ListedEntry::unreadable(path));
                 continue;

@@ -100,12 +100,16 @@ impl TurnShelf {
         let entries = listing.keep_files(folder, &record);
         state_file::save(&record, ENTRIES_FILE, &entries, Survives::Outage)?;
         state_file::save(&record, TURN_FILE, turn, Survives::Outage)?;
+        // Otherwise an outage could lose the record's name, when the directory is put back and cannot be recorded
+        // again.
         Ok(self.0.sync()?)
     }
 
     /// Removes a record, also an incomplete one.
     pub(in crate::engine) fn remove(&self, turn: &LostTurn) -> Result<(), FolderError> {
+        // A record is one directory with only files in it, so one level is the limit of the removal.
         match remove_tree(&self.0, &turn_name(turn.token), 1) {
+            // `write` clears the place of each new record, where there usually is nothing.
             Err(FolderError::Absent(_)) => Ok(()),
             other => other,
         }
@@ -117,7 +121,8 @@ impl TurnShelf {
         for name in names(&self.0)? {
             let is_old = |turn: LostTurn| wall_ms.saturating_sub(turn.recorded_ms) >= UNREPORTED_MS;
             // A record is written in one step on this thread, so an incomplete one was left by a crash and will never
-            // be finished. One that cannot be read ends the search instead: it may be the only copy of lost writes.
+            // be finished. A `TURN_FILE` that opens but cannot be read or decoded counts as missing too. One that
+            // cannot be opened ends the search instead: its record may be the only copy of lost writes.
             if self.turn(&name)?.is_none_or(is_old) {
                 remove_tree(&self.0, &name, 1)?;
             }

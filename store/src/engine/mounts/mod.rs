@@ -73,6 +73,8 @@ impl Mounts {
     /// Whether a mount that the daemon can see shows this single file. A program may still save through that mount, so
     /// the file stays in quarantine when it is replaced, like an open one.
     pub(super) fn shows_file(&self, stat: &Stat) -> bool {
+        // The set has only regular files, so the test of the kind matters only if a number was reused since the table
+        // was read.
         stat.kind == Kind::File && self.known.files.contains(&stat.ino)
     }
 

@@ -10,8 +10,10 @@
 //! | the large files that it leads to, as a link does | [`WAIT_MS`] | `holds_back` |
 //! | any earlier large file, under the rule `order=strict` | none | `up_to` |
 //!
-//! The limits exist because a content that never arrives must not hold back everything. For the same reason, no limit
-//! begins anew when a file changes again.
+//! The limits exist because a content that never arrives must not hold back everything. For the same reason, a change
+//! must not wait anew whenever a large file changes again. `holds_back` sees to that itself. `recent` lists each new
+//! transfer, so its callers do: on the way out a change waits only for transfers that began before it was queued, and
+//! on the way in each file has `ORDER_MS` in all.
 
 use std::collections::{BTreeMap, BTreeSet};
 

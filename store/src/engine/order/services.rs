@@ -236,7 +236,8 @@ impl Engine {
             Ok(self.path_of_row(row.parent)?.map(|directory| zones.at(&directory.join(&row.name))))
         };
         // Only the zone of the directory itself is compared. The move of one above a service does not count, so the
-        // pending rows below it keep their zones until they are noted again.
+        // pending rows below it keep their zones until they are noted again. For a file that the log has in the
+        // service, a new look-up would give the same zone anyway until the move is committed (`zone_of_row`).
         let has_crossed = zone(before)? != zone(now)?;
         self.order.services.is_outdated |= has_crossed;
         Ok(())

@@ -2,7 +2,9 @@
 //!
 //! Such a change waits for all earlier large files, so that a package index never appears before its packages. While
 //! they wait, the changes must also keep their order among each other, so only the first may be placed. A change of a
-//! service waits only for those of its *zone*, the service's directory. Any other change waits for all.
+//! service waits only for those of its *zone*, the service's directory, since it must not be held up by large files
+//! elsewhere when a takeover needs it. Any other change has no such hurry. It keeps the whole promise of the rule, and
+//! waits for all, also for those of services.
 
 use std::collections::BTreeMap;
 

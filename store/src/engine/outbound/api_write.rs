@@ -87,8 +87,9 @@ impl ApiWrite {
         matches!(self.op, Op::Lock(LockOp::Take { .. }))
     }
 
-    /// Whether it renews or releases a lock. Such a write is accepted even during a pause, or a running command would
-    /// lose its lock.
+    /// Whether it renews or releases a lock. Such a write is accepted even during a pause: a running command would lose
+    /// its lock without renewals, and others would wait for one that is not released. Taking a lock is refused then,
+    /// since nothing that runs depends on it yet.
     pub(in crate::engine) fn keeps_lock(&self) -> bool {
         matches!(self.op, Op::Lock(LockOp::Renew { .. } | LockOp::Release { .. }))
     }

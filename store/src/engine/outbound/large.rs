@@ -342,6 +342,8 @@ impl Engine {
         let staged = whole_name(content);
         match self.disk.history.keep(&self.disk.staging, &staged, content) {
             Ok(_) => {
+                // The worker counts one offer of `author` as used. Otherwise it would take the offer for one whose
+                // entry is still to come, and bring the content into staging again.
                 let adopted = ContentCommand::Adopted { content, author };
                 return self.out.push_back(Outgoing::Content(adopted));
             }

@@ -68,7 +68,9 @@ use crate::placed::journal::ProposalNote;
 #[derive(Debug, Default)]
 pub(super) struct Outbound {
     pub(super) in_flight: Option<InFlight>,
-    /// When the last proposal was made.
+    /// When the last proposal was made. While the next one is full, sightings are left unread for a short time from
+    /// then on (`is_next_batch_full`). Without that limit, a node without a majority would never learn of further
+    /// changes, and could not report them as pending.
     pub(super) sent_ms: u64,
     /// No rows are drafted before this time. It is set while many rows wait for large files, since each draft would
     /// look at all of them again.
@@ -89,7 +91,8 @@ pub(super) struct Outbound {
     pub(super) refused: Vec<ProposalNote>,
     /// The next proposal gets the serial after this one.
     pub(super) last_serial: Serial,
-    /// The bytes of small files that were read and wait for a proposal.
+    /// The bytes of small files that were read and wait for a proposal. This saves a second reading: a file whose bytes
+    /// are not here is read again when it is drafted.
     pub(super) data: SmallData,
 
     pub(super) api_writes: ApiQueue,

@@ -145,8 +145,10 @@ impl Engine {
     /// Drafts the changes of this disk, as far as its free space and the pace of bulk work allow.
     fn draft_folder_changes(&mut self, draft: &mut Draft) -> Result<(), Fatal> {
         if self.waits_for_space() {
-            // Only services are sent from a full disk. A program may have cut another file short for lack of space, and
-            // the admin can still repair that one while it has not spread.
+            // From a full disk only the files of services are sent. A program may have cut another file short for lack
+            // of space, and the admin can still repair that one while it has not spread. Edited ignore files are an
+            // exception, wherever they are: they head each batch, since the rows that they would ignore wait for them.
+            // The times of all directories go too.
             let queues = self.service_queues()?;
             self.draft_queues(queues, draft)?;
             return self.draft_directory_times(draft);

@@ -115,8 +115,9 @@ impl Transfers {
         self.missing.remove(&content);
     }
 
-    /// The contents that no reachable node has, or for which no node is reachable, in sorted order. Failures of this
-    /// node's own disk are left out.
+    /// The contents that no reachable node has, or for which no node is reachable. All members are asked for these, and
+    /// a file whose content none has is given up. Failures of this node's own disk are left out, since they say nothing
+    /// about whether the content is lost. The order is sorted, so that it does not depend on the hash map.
     pub(in crate::engine) fn missing(&self) -> impl Iterator<Item = ContentId> {
         let is_missing =
             |why| matches!(why, FetchFailure::NobodyHasIt | FetchFailure::NobodyReachable);

@@ -176,8 +176,9 @@ impl Engine {
             room.end_item()
         })?;
         let index = self.index.position().index;
-        // A range that reaches into pruned entries is not refused: the search begins after this entry, and the client
-        // is told so.
+        // A range that reaches into pruned entries is not refused, since a listing of all changes wants those that are
+        // left. The search begins after this entry, and the client is told so. An undo checks it, or it would take back
+        // only a part of the changes.
         let exact_since = past.exact_since();
         let states = changes.iter().map(|change| self.state_of(change.after.as_ref()));
         let states = states.collect::<Result<_, _>>()?;

@@ -375,6 +375,7 @@ impl Explanation {
         // A flush passes only what has no edit so far. One that a program may still make is later than the flush.
         let passing = |code, text: Text| Self { flush: FlushRule::Passes, ..Self::new(code, text) };
         let failed = |errno: Errno, what: &str| {
+            // Both name the same directory. The code for clients has only kept the older placeholder.
             let code = Reason::Blocked("STATE-DIR/quarantine".to_owned(), errno.raw_os_error());
             let text = format!("its previous version in WORK-DIR/quarantine {what}");
             Self { health: HealthRule::Alarm, ..Self::new(code, text) }.action(errno_words(errno))

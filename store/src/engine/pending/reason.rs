@@ -101,7 +101,8 @@ pub(in crate::engine) enum Delay {
 pub(in crate::engine) enum Quarantined {
     /// The sweep has not come to it yet, or needs another step.
     Unexamined,
-    /// It waits until its name in the folder is free. If it is unread, it may have an edit that is found only then.
+    /// It waits until its name in the folder is free. If it is unread, it may have an edit that is found only then, so
+    /// a flush waits for it. A flush passes one that is read.
     ForName { is_unread: bool },
     /// It is a former version that a program still has open for writing.
     Writer,

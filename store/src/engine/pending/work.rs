@@ -201,7 +201,9 @@ impl Work {
     /// Otherwise a row would be reported as stalled the moment that such a wait ends. A person ends `Held`,
     /// `HeldDeletion` (a row behind a hold), `AwaitsOperator` and `Refused`. `Needs` with `StrictOrder` is a row behind
     /// one that waits under that rule. `Writer` is a program that has the former version open, and `PossibleWriter` is
-    /// the fixed time for which the file is watched if the daemon cannot find that out.
+    /// the fixed time for which the file is watched if the daemon cannot find that out. `Reader` is left out because it
+    /// is to be reported if it lasts: its program reads outdated data. `Mounted` is never reported as a stall, and
+    /// `Commits` raises an alarm at once, so their age plays no part while they last.
     pub(super) fn waits_for_others(&self) -> bool {
         matches!(
             self.reason(),

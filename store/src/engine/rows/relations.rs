@@ -110,7 +110,8 @@ impl<'a> RowReader<'a> {
     /// directory that is new, or was just moved or swapped, has not. The folder itself is always known.
     ///
     /// The cuts of a service ask this about the directory of an ignore file. That file is sent by itself only if the
-    /// log has its directory at this path, and otherwise comes with the cut.
+    /// log has its directory at this path, and otherwise comes with the cut. The inode is known only by its number,
+    /// since the watcher reports no more about the directory of a file.
     pub(in crate::engine) fn is_known_directory(
         self,
         path: &RelPath,

@@ -94,7 +94,8 @@ impl Scrubs {
         self.rotten.get(&id).is_some_and(|(file, _)| file.content == content)
     }
 
-    /// Whether the file of a row is rotten, or may be.
+    /// Whether the file of a row is rotten, or may be. A suspect counts because its verdict is still open. Read as an
+    /// edit, its bytes could spread to all nodes, and a version that is patched from them would inherit the damage.
     pub(super) fn distrusts(&self, id: LocalId) -> bool {
         self.rotten.contains_key(&id) || self.suspects.get(id).is_some()
     }

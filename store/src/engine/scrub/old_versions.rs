@@ -101,7 +101,9 @@ impl Engine {
                 "the old version {content} could not be read and has been replaced with an intact copy"
             ));
         }
-        // The copy takes the place of any object with this hash.
+        // The copy takes the place of any object with this hash. The node tells the worker whose offer has used the
+        // copy up. No other node's has, so this one is named, and the worker fetches the content again if their offers
+        // need it.
         self.retire_staged(content, self.me);
         Ok(())
     }
@@ -114,7 +116,8 @@ impl Engine {
             return;
         }
         let Some(size) = self.scrubs.versions.remove(&content) else { return };
-        // A node that is offline may have it.
+        // No node could be asked, so one may still have it. After any other failure, the nodes that answered lack it,
+        // or this disk cannot take it. It is not queued then.
         if why == FetchFailure::NobodyReachable {
             self.fetch_version_later(content, size);
         }

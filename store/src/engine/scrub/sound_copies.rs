@@ -130,7 +130,8 @@ impl Engine {
         let Ok((_, Some(data))) = self.disk.staging.read_small(&name, INLINE_BYTES_MAX) else {
             return Ok(false);
         };
-        // The bytes are stored under their true hash, so a damaged copy is never sent as the row's content.
+        // The bytes are stored under their true hash, so a damaged copy is never sent as the row's content. The draft
+        // then finds no bytes with that content (`small_bytes`), and leaves the row out of the proposal.
         self.outbound.data.insert(id, ContentId::of(&data), data);
         Ok(true)
     }

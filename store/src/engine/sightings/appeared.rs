@@ -101,6 +101,8 @@ impl Engine {
             }
             occupant => self.inode_arrived(parent, name, occupant, found, hint)?,
         }
+        // A kept hash is only presumed. If a write may hide behind the new change time, the file is read to check it,
+        // or that edit would be lost. A new link to a large file is also offered there, since no read will do that.
         kept.map_or(Ok(()), |kept| self.content_was_kept(parent, name, kept))
     }
 
@@ -405,6 +407,9 @@ impl Engine {
         // A file that was not read keeps its body if nothing shows a write. Otherwise it has none, and `settle` asks
         // for a read.
         let body = match found.body {
+            // `still_has_unsent_content` hashes a small file at once if it waits to be sent and only its change time is
+            // new, as after the loss of a hard link. Without a body it would leave the outbox until the watcher has
+            // read it, and later changes would overtake it.
             None if unchanged || self.still_has_unsent_content(id, &row, &found.stat) => {
                 old.body.clone()
             }
@@ -505,6 +510,7 @@ impl Engine {
         row.parent = parent;
         row.name = name.clone();
         row.seen = Some(self.seen(found.stat, body, before.as_ref()).with(found.attached));
+        // The row has a file again. While it counted as missing, its change would not be proposed.
         self.pending.end_missing(id);
         self.remember_data(id, found.data);
         // The row may have lost its former name to another one. It has a claim to this name.
@@ -534,9 +540,12 @@ impl Engine {
         }
         let mut seen = self.seen(found.stat, found.body, row.seen.as_ref());
         if let Some(mover) = mover {
+            // The inode keeps its owner's numbers. They may stand in for accounts that this host lacks, which only the
+            // mover's row knows. Without that, the stand-ins would be sent as new owners.
             self.inherit_from_inode(&mut seen, mover);
         }
         row.seen = Some(seen.with(found.attached));
+        // The row has a file again. While it counted as missing, its change would not be proposed.
         self.pending.end_missing(id);
         self.remember_data(id, found.data);
         self.set_row(id, Some(&row))?;

@@ -31,8 +31,9 @@ impl AttributeReview {
         self.walk_began = Some(now);
     }
 
-    /// Moves the limit for the next walk. Only a complete walk may do so, or files that it has not reached would be
-    /// missed.
+    /// Moves the limit for the next walk. Call it only at the end of a walk of the whole folder, or files outside the
+    /// walk would be missed. It is also called if that walk could not list some directory. A change there that hides
+    /// behind a known change time is then not looked for again.
     pub(in crate::engine) fn walk_done(&mut self) {
         if let Some(began) = self.walk_began.take() {
             // A file that changed in the tick before the walk began may have been read between two changes.

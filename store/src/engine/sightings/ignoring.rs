@@ -106,6 +106,8 @@ struct RuleFile {
     /// The directory to which its rules apply.
     dir: FileId,
     content: ContentId,
+    /// It is stored so that a start can tell a file over the size limit, of which no line is in force, from an empty
+    /// one.
     size: u64,
     rules: Arc<Rules>,
 }

@@ -173,8 +173,9 @@ impl AllLeftOut {
         self.paths.retain(|path, why| keeps(path, matches!(why, LeftOut::Unlisted(_))));
     }
 
-    /// Moves the paths below a directory that was renamed, or removes them if it is gone (`to` is `None`). Returns the
-    /// new paths. An entry for `from` itself stays: it is about whatever has that name now.
+    /// Moves the paths below a directory that was renamed, or removes them if it is gone (`to` is `None`). An entry for
+    /// `from` itself stays: it is about whatever has that name now. Returns the new paths, which have to be looked at
+    /// again: the watcher may have reported their changes by the former ones.
     pub(in crate::engine) fn moved(
         &mut self,
         from: &RelPath,

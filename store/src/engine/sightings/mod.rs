@@ -88,7 +88,9 @@ pub(super) struct Sightings {
     pub(super) review: attribute_review::AttributeReview,
     renamed_away: RenamedAway,
     pub(super) left_out: AllLeftOut,
-    /// The files that were not read at their last look, because a program had them open for writing.
+    /// The files that were not read at their last look, because a program had them open for writing. They may have no
+    /// row. `status` and `why` name the writer as the reason to wait, and a service's first cut takes them in. A repair
+    /// waits for them, or the program's further writes would miss the repaired file.
     pub(super) open_for_writing: BTreeSet<RelPath>,
     pub(super) ignoring: IgnoreRules,
 }

@@ -40,6 +40,8 @@ impl ObservedEntry {
     pub(super) fn is_only_renamed(&self, before: &Seen) -> bool {
         let old = &before.stat;
         let new = &self.stat;
+        // Another file can have the same size and time, as after `cp -p`. `same_inode` compares the kind too, so the
+        // test of `kind` adds nothing.
         old.same_inode(new) && (old.kind, old.size, old.mtime) == (new.kind, new.size, new.mtime)
     }
 }

@@ -117,7 +117,9 @@ impl Engine {
         self.end_idle_offer(id, &row, is_ahead);
         self.link_is_compared(id, is_ahead);
         self.rules_edited(id, &row, is_ahead);
-        // A file that was there before this host joined may need the operator's decision, or is discarded.
+        // A file that was there before this host joined may need the operator's decision, or is discarded. That is only
+        // for `Create`, where the log has no record for the row. A change of a file that the log has is an ordinary
+        // edit.
         if decision == Decision::Create && self.handle_existing_file(id, &row)? {
             return Ok(());
         }

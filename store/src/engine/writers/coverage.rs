@@ -30,8 +30,10 @@ impl Engine {
             // The directory is there, or may be made later. Other errors prove nothing.
             _ => {}
         }
-        // A mount inside the directory leaves out a part of the data. If it is ignored, the admin has meant that. The
-        // list has only mounts below the top of the folder, not that of the folder itself.
+        // A mount inside the directory leaves out a part of the data. One at or above it counts too (`overlaps`): the
+        // list also has Btrfs subvolumes, which are not replicated, but open without the error above. If it is ignored,
+        // the admin has meant that. The list has only mounts below the top of the folder, not that of the folder
+        // itself.
         for mount in self.mount_points().into_iter().filter(|mount| mount.overlaps(directory)) {
             if self.ignored_here(&mount, true)?.is_none() {
                 return Ok(Some(Unreplicated::Mounted));

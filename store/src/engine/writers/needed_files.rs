@@ -190,7 +190,9 @@ impl Engine {
     pub(in crate::engine) fn miss(&mut self, path: &RelPath) -> Result<(), Fatal> {
         // SQLite's side files and ignored paths are never sent, so no copy needs them. They come and go all the time,
         // and spoiling copies for them could keep the database unsent for ever. It may be too late to learn whether the
-        // path was a file or a directory, but the patterns for files match directories too.
+        // path was a file or a directory. It is matched as a directory (`true`), since every pattern applies to those.
+        // So a file that has the name of an ignored directory (`cache/`) spoils no copy either, although it would have
+        // been sent.
         if !self.is_side_file(path) && self.ignored_here(path, true)?.is_none() {
             self.spoil_copies(path);
         }

@@ -231,8 +231,8 @@ impl Engine {
         self.pending.unqueue(id);
         let mut row = row.clone();
         // Until its content is known and the disk has kept it, the file stays in quarantine as an edit, since it may be
-        // the only copy. Without a base there is no version from which it could count as unedited, so such a file
-        // stays.
+        // the only copy. The test of the base is only defensive: the sweep calls this only for a file that differs from
+        // its base.
         if let Some(body) = row.seen.as_ref().and_then(|seen| seen.body.clone())
             && self.set_aside_row(id, &row, "changed", true)?
             && let Some(base) = &mut row.base

@@ -21,7 +21,8 @@ fn inherit(kind: AccountKind, seen: &mut Seen, other: &Seen) {
     // Root is never missing, and a placeholder for a name that is not known yet is no account.
     let may_be_missing = account.id() != 0 && !account.is_unnamed();
     // `other` says nothing about any other number, and a user's `chown` to one has to be sent. An equal account needs
-    // no change.
+    // no change. `principal` is the name, or the number of an account without one. It leaves out the number that a
+    // named account has in the log, which differs between hosts for the same account.
     if has_same_number && may_be_missing && account.principal() != owner.get(kind).principal() {
         owner.set(kind, account.clone());
     }

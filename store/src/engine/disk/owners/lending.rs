@@ -190,6 +190,8 @@ impl Engine {
             return Ok(ids);
         }
         for kind in AccountKind::ALL {
+            // Only a new loan has to wait for its note. Any other number is the account's own, or its files have it
+            // already, so root must not take its place while the notes are unsaved.
             if self.disk.owners.lend_if_new(kind, owner.get(kind), ids.get(kind)) {
                 self.save_stand_ins();
                 // After a crash, a loan without a note would count as a kept number, and a later account with that

@@ -335,8 +335,9 @@ impl StandIns {
     pub(super) fn save(&mut self, state: &Dir) {
         if let Some(is_synced) = self.sync.as_ref().and_then(|sync| sync.result(Duration::ZERO)) {
             self.sync = None;
-            // No outage can undo the finished corrections now. After a failed sync, their notes stay. `current` shrinks
-            // only together with a call of `end`, which replaces `sync`. So this result covers all that it lacks.
+            // No outage can undo the finished corrections now. After a failed sync, their notes stay. Former numbers of
+            // files leave `current` only in `end_listed` and `end`. `end_corrections` calls both in one step, and `end`
+            // replaces `sync`. So this result covers every correction that `current` has dropped.
             if is_synced {
                 self.durable = self.current.clone();
                 self.is_unsaved = true;

@@ -62,7 +62,8 @@ pub(super) struct Verdicts {
     watched: BTreeSet<AccountUse>,
     /// The version of the local tables when all uses were last opened.
     version: Option<u64>,
-    /// When the open look-ups are tried again: once a tick, not in each pass. Zero means at once.
+    /// The earliest time at which the open look-ups are tried again, so that a busy engine does not repeat them in each
+    /// pass. Zero means at once. It wakes no idle engine: that one tries them again at `next_poll_ms`.
     next_try_ms: u64,
     /// When the watched uses are opened again.
     next_poll_ms: u64,

@@ -36,9 +36,11 @@ pub(in crate::engine) enum PageRequest {
 pub(super) struct StateSender {
     /// The state that the peer reads; taken for its first page.
     pub(super) snapshot: Option<Snapshot>,
-    /// Bytes of entries that were applied before the snapshot was taken.
+    /// Bytes of entries that were applied before the snapshot was taken. Once `HELD_LOG_BYTES_MAX` more have followed,
+    /// the log is no longer kept for this peer, so that a slow one cannot fill the disk.
     pub(super) begun_bytes: u64,
-    /// When the peer last asked for a page.
+    /// When the peer last asked for a page. One that has died says nothing, and would keep its snapshot and the log for
+    /// ever.
     pub(super) used_ms: u64,
     /// Whether the last page was sent. The log is still kept for the peer, but it no longer counts against
     /// [`SERVED_MAX`].

@@ -231,7 +231,8 @@ fn need(places: &mut impl Places, visit: &mut Visit) -> Result<Need, Fatal> {
     }
     // The name has to be free, unless the thing has it already. Otherwise the log would make a conflict of one user's
     // own changes. `Stay` below also covers a thing whose change will never be sent, such as an ignored one: no wait
-    // would free its name.
+    // would free its name. `there != id` is only defensive: a thing that the log has at this name does not count as
+    // moving, even if another node has put it there.
     let moves = was.is_none_or(|was| was.place == Part::Change);
     if moves && let Some(there) = places.at(parent, &name)?.filter(|there| *there != id) {
         match places.planned_change(there)? {

@@ -391,8 +391,8 @@ impl Engine {
             if self.pin_entry(search, at, &name, kind)? {
                 search.found.push((below, kind));
             } else if kind == Kind::Directory && below.checked().is_ok() {
-                // An ignored directory is pinned as a whole, so only the others are entered. Nothing beyond the longest
-                // path is replicated.
+                // An ignored directory is pinned as a whole, so only the others are entered. `checked` is only
+                // defensive: it tests the names of a path, which come from listings here.
                 search.stack.push(Subdirectory {
                     parent: dir.clone(),
                     parent_row: at.row,
@@ -439,6 +439,7 @@ impl Engine {
         };
         // The rule that ignored the entry, and the path at which it did.
         let ignored = search.rest.from.iter().take(path_count).find_map(|former| {
+            // `checked` tests the names of a path and not its length. These names are valid, so it is only defensive.
             let origin =
                 Some(joined(&former.path, &below)).filter(|origin| origin.checked().is_ok())?;
             // An undecodable ignore file may have been meant to ignore it, so the loss of that file releases nothing.

@@ -85,8 +85,9 @@ impl Engine {
                 files.insert(path, rules);
             }
         }
-        // After a rejoin or a power outage, the disk may have an older ignore file than the log. The files that only
-        // its lines cover need pins. While it cannot be read, they are not known, so its whole directory waits.
+        // After a rejoin or a power outage, the disk may have an older ignore file, which the log's version replaces.
+        // The files that only its lines cover may be secrets, so each gets a *pin*, which keeps it ignored on this host
+        // without a line. While the old file cannot be read, they are not known, so its whole directory waits.
         for id in &self.sightings.ignoring.unread {
             if let Some(path) = self.path_of_row(*id)? {
                 files.insert(path, Arc::new(Rules::unknown()));
@@ -115,7 +116,8 @@ impl Engine {
             return Ok(false);
         }
         let path = path.join(&name);
-        // At a path that is too long or ignored, the file never gets a row, and the wait would not end.
+        // At an ignored path the file never gets a row, and the wait would not end. `checked` is only defensive: it
+        // tests the names of the path, which come from rows.
         if path.checked().is_err() || self.ignored_here(&path, false)?.is_some() {
             return Ok(false);
         }

@@ -100,6 +100,7 @@ impl Engine {
     /// Reads the gaps at a start. A missing file means that there are none. If it is damaged or unreadable, any file
     /// may have lain in one, which is as bad as a loss of the pins.
     pub(super) fn load_gaps(&mut self) -> Result<(), Fatal> {
+        // `load` gives an empty list for a missing file, and `None` for a damaged one.
         let Ok(Some(all)) = state_file::load(&self.disk.state.dir()?, GAPS_FILE) else {
             log::error!("event=pins_damaged file={GAPS_FILE}");
             return self.note_pin_loss(Lost::Pins);
@@ -189,6 +190,9 @@ impl Engine {
         for mut rest in std::mem::take(&mut self.sightings.ignoring.gaps.all) {
             let before = rest.gaps.clone();
             match self.row_of_directory(rest.top)? {
+                // `is_due` separates two kinds of search. The one after a loss of the pins has to wait for the replayed
+                // log and all rules, or it would pin files that the cluster has or that a line ignores. The others are
+                // repeated at each check after the first scan.
                 _ if !is_due(&rest) => {}
                 Some(id) => rest = self.search(id, rest)?,
                 // A directory without a row may come back. After this long it counts as deleted. Ending its search at

@@ -187,7 +187,8 @@ impl Engine {
                 left.entry(transfer.from).or_default().insert(transfer.name);
             }
         }
-        // What is done leaves all homes of the source, which no longer has it to give. (After a copy it still has.)
+        // What is done leaves all homes of the source, because none of them can hand it over any more: it has moved, is
+        // gone or no longer ignored, or stays behind in a deleted source. `copy_home` ends it in one home only.
         // What has arrived or stays in the target leaves the target's own homes, or the next round would move it away.
         self.sightings.ignoring.pins.retain_homes(|stored| {
             if stored.directory == home.directory {

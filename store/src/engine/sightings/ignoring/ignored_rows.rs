@@ -27,6 +27,7 @@ use crate::placed::{LocalId, Placed};
 impl Engine {
     /// What the rules mean for a row.
     pub(super) fn ignore_state(&mut self, id: LocalId, row: &Placed) -> Result<IgnoreState, Fatal> {
+        // Both tests only save work. No rule or pin matches the top of the folder, not even `*`.
         if self.sightings.ignoring.is_empty() || id == LocalId::ROOT {
             return Ok(IgnoreState::Replicated);
         }
@@ -356,6 +357,8 @@ impl Engine {
                 let has_changed = row.seen.is_some()
                     && !is_directory(&row)
                     && !self.stands_as_seen(row.parent, &row.name)?;
+                // A file without a body counts as changed already. `Unread` adds an entry whose accounts have no names
+                // yet, which cannot be compared with the log either.
                 if has_changed || matches!(self.actual(&row)?, Actual::Unread) {
                     // It may have been edited while it was ignored, and the watcher does not read ignored files. So
                     // this one stays, and the version of the log is placed anew.

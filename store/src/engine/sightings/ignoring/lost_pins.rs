@@ -70,7 +70,8 @@ impl PinLoss {
     fn may_predate(self, stat: &Stat, now: Time) -> bool {
         // Without a birth time, a write makes an old file look new.
         let has_no_age = stat.btime == Time::default();
-        // The clock was set back.
+        // The clock was set back. The margin tolerates a correction of up to a second, which would otherwise withhold a
+        // file that was just made.
         let is_from_the_future = stat.btime.secs > now.secs.saturating_add(1);
         // `was_there` compares its birth time with the loss. In the two other cases that proves nothing, and an old
         // secret would pass as a new file and be sent.
@@ -152,6 +153,8 @@ impl Engine {
         self.save_pins();
         if !self.sightings.ignoring.pins.is_unsaved() {
             self.sightings.ignoring.loss = None;
+            // This only makes the next tick commit the index. The removal of the row is durable with the next
+            // checkpoint, and a start before that repeats the search.
             self.lifecycle.index_changed = true;
             self.drop_meta(LOSS_ROW)?;
         }
@@ -173,7 +176,8 @@ impl Engine {
         // `Ignored` only keeps the search from entering them. At a level without pins they are still replicated.
         if !self.protects_ignored()
             || is_own(path)
-            // A name of rpm is ignored only for a while, so it may have needed a pin.
+            // The work files of package managers are ignored without a line. But a name of rpm is ignored only for a
+            // while, so it may have needed a pin.
             || (rpm_digits(name.as_bytes()).is_none() && self.is_work_file(path, is_directory)?)
             || self.sightings.ignoring.here.certainly_by(path, is_directory).is_some()
             // In a directory of another writer, this host's changes are set aside, which takes them out of the folder,

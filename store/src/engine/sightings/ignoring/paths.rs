@@ -94,6 +94,7 @@ impl Engine {
             .map(|file| (file.dir, file.rules.clone()))
             .collect();
         for (dir, rules) in files {
+            // `row_of` gives the same for the top of the folder, so that test only saves a call.
             let local = if dir == FileId::ROOT { Some(LocalId::ROOT) } else { self.row_of(dir)? };
             if let Some(path) = self.index.path_of(dir)? {
                 if local.is_none() {

@@ -161,7 +161,8 @@ pub(super) struct Home {
     /// Whether a user of this host moved it. The entries are then copied and not moved, since that user may go back to
     /// it.
     pub(super) is_own: bool,
-    /// Since when another directory has the path.
+    /// Since when another directory has the path. Ignored directories are copied only a moment after that: the user's
+    /// script may be about to run `mv old/cache site/`, which a copy at that name would break.
     #[serde(skip)]
     pub(super) replaced_ms: Option<u64>,
     /// When it moved. After a start, the time begins again.

@@ -24,7 +24,8 @@ impl Engine {
         change: RuleChange,
         before: &FormerRules,
     ) -> Result<(), Fatal> {
-        // Records that are ignored now have to leave the log's tree.
+        // Records that are ignored now have to leave the log's tree. During a replay this adds nothing, since the start
+        // searches the whole tree afterwards.
         self.search_for_ignored(dir);
         // The log is being replayed at a start. Everything is compared after that anyway.
         if !self.is_live() {
@@ -42,6 +43,7 @@ impl Engine {
         // file may have been.
         let before = (change == RuleChange::TakesBack).then_some(before);
         self.review_records(dir, before)?;
+        // `row_of` gives the same for the top of the folder, so that test only saves a call.
         let local = if dir == FileId::ROOT { Some(LocalId::ROOT) } else { self.row_of(dir)? };
         // The directory is not on this disk, so there is nothing more to compare.
         let Some(local) = local else { return Ok(()) };

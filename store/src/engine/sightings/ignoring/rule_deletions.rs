@@ -70,9 +70,9 @@ impl Engine {
         let is_by_client =
             !matches!(change.ops.get(touch.op), Some(Op::Replace { .. } | Op::Cut(_)));
         // `cp` of a backup makes the same system calls as an editor, so from `Level::UNTRACK` on a write in the folder
-        // is judged by its contents too. But removing the last line is an edit, also the second time. So taking back a
-        // line that was just added counts as a restore. Its files stay pinned and are reported, until the admin sets
-        // `unignore=always`.
+        // is judged by its contents too. Taking back a line that was just added therefore counts as a restore. Its
+        // files stay pinned and are reported, until the admin sets `unignore=always`. The exception is `size == 0`: a
+        // user who empties the file means to end all its rules, even if it was empty once before.
         let may_be_backup = is_by_client || (self.untracks() && size > 0);
         // An editor never sets the time back, but tools that restore files do.
         let is_older = after.attributes.mtime < before.attributes.mtime;
@@ -171,6 +171,7 @@ impl Engine {
         // A start applies entries again. `sweep` refuses a second search, which would pin files that were made since.
         if !searched.is_empty() && self.sightings.ignoring.pins.sweep(at) {
             for (dir, pinning) in searched {
+                // `row_of` gives the same for the top of the folder, so that test only saves a call.
                 let local =
                     if dir == FileId::ROOT { Some(LocalId::ROOT) } else { self.row_of(dir)? };
                 // Without a row, the directory was not placed here, or is ignored as a whole.
