@@ -125,8 +125,7 @@ impl Engine {
             return Ok(None);
         };
         // The work is its placing, or comes before that (`is_unsettled`), such as a look of the watcher. The file is
-        // not queued during such a look, but is still there to be read. This holds back a change of rights;
-        // `has_to_be_emptied` counts only files in `unplaced`.
+        // not queued during such a look, but is still there to be read.
         if self.inbound.unplaced.since_of(base.id).is_none() && !self.pending.is_unsettled(id) {
             return Ok(None);
         }
