@@ -608,6 +608,21 @@ fn what_appears_without_a_writer_is_seen_soon() {
     assert_eq!(rig.seen(0).get("empty").map(String::as_str), Some(""));
 }
 
+/// Only its change time tells such a file from a new one whose writer has yet to begin.
+#[test]
+fn an_empty_file_that_was_linked_here_is_seen_soon() {
+    let mut rig = Rig::with(|folder| fs::write(folder.join("f"), "").unwrap());
+    // The clock of the file system advances in ticks, and the link must come in a later one than the file.
+    let changed = |name: &str| fs::metadata(rig.at(name)).unwrap().modified().unwrap();
+    fs::write(rig.at("tick"), "x").unwrap();
+    while changed("tick") <= changed("f") {
+        fs::write(rig.at("tick"), "x").unwrap();
+    }
+    rig.seen(0);
+    fs::hard_link(rig.at("f"), rig.at("g")).unwrap();
+    assert_eq!(rig.seen(0).get("g").map(String::as_str), Some(""));
+}
+
 /// P11. A closed directory that is emptied and then opened to others shows nobody its old files:
 /// deletions wait for each other, but not longer than for a new mode of a directory above them.
 #[test]
