@@ -178,7 +178,7 @@ impl Engine {
             // Otherwise the log could name bytes that no node has any more.
             self.contents.undecided_offers.extend(tickets);
         }
-        write.answer(answer);
+        write.refuse(answer);
     }
 
     /// Asks again which nodes hold the contents of a write whose proposal the log did not take. The members may have

@@ -157,7 +157,7 @@ impl Engine {
         // These are the queued writes. Those of the proposal in flight get no answer and are dropped with the engine:
         // they may still be committed, so a refusal could be false.
         for write in self.outbound.api_writes.take_all() {
-            write.answer(answer.clone());
+            write.refuse(answer.clone());
         }
         self.clients.reads.give_up(&answer);
         self.clients.barriers.flushes.give_up(&answer);

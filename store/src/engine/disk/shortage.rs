@@ -133,8 +133,8 @@ impl Engine {
         self.disk.space.trouble()
     }
 
-    /// Refuses the writes of clients that are not proposed yet, since they would wait for as long as the disk is full.
-    /// Only a stalled node does so, not one on its reserve.
+    /// Refuses the queued writes of clients, since they would wait for as long as the disk is full. For one that was
+    /// proposed before, the outcome is unknown. Only a stalled node does so, not one on its reserve.
     pub(in crate::engine) fn refuse_writes_without_space(&mut self) {
         for write in self.outbound.api_writes.take_all() {
             self.end_write(write, Answer::NoSpace);

@@ -110,4 +110,11 @@ impl ApiWrite {
     pub(in crate::engine) fn answer(self, answer: Answer) {
         (self.reply)(answer);
     }
+
+    /// Gives the write up. A refusal promises that nothing was done, so a write that was proposed gets `Unknown`
+    /// instead: although one leader has refused its proposal, an earlier one may still commit it.
+    pub(in crate::engine) fn refuse(self, refusal: Answer) {
+        let answer = if self.sent == Sent::Never { refusal } else { Answer::Unknown };
+        self.answer(answer);
+    }
 }

@@ -2,10 +2,13 @@
 
 use std::sync::mpsc::TryRecvError;
 
+use pickbox_raft::api::{Delivery, ProposalError};
 use pickbox_raft_core::ids::NodeId;
+use pickbox_raft_core::log::Content;
 use pickbox_types::requests::{Answer, Query};
 
 use super::fleet::{Fleet, rel};
+use crate::engine::Event;
 use crate::engine::cluster::leader_state::REFUSED_AFTER_MS;
 
 fn put(path: &str) -> Query {
@@ -67,4 +70,37 @@ fn a_short_election_costs_no_write() {
     fleet.settle();
     assert!(matches!(sent.try_recv(), Ok(Answer::Committed(_))));
     assert!(matches!(meanwhile.try_recv(), Ok(Answer::Committed(_))));
+}
+
+/// The second host has proposed `sent`, which one leader refuses and an earlier one may still commit. `unsent` waits
+/// behind it. `end` makes the host give up both. Returns their answers.
+fn answers_after_a_refusal(end: fn(&mut Fleet)) -> [Answer; 2] {
+    let mut fleet = Fleet::new(3);
+    let sent = fleet.ask_only(1, put("sent"));
+    let unsent = fleet.ask_only(1, put("unsent"));
+    let proposal = fleet.hosts[1].proposed.take().unwrap();
+    let refusal = Delivery::Refused { serial: proposal.serial, reason: ProposalError::NeedHolders };
+    fleet.hosts[1].engine().event(Event::Log(refusal)).unwrap();
+    end(&mut fleet);
+    fleet.append(Content::Proposal((*proposal).clone()));
+    while fleet.deliver(0) {}
+    assert!(fleet.hosts[0].engine().index.resolve(&rel("sent")).unwrap().is_some());
+    [sent, unsent].map(|answer| answer.try_recv().unwrap())
+}
+
+/// Source: the protocol, by which nothing was changed after any error but `unknown`.
+#[test]
+fn a_write_that_was_proposed_is_not_refused_for_a_full_disk() {
+    let answers = answers_after_a_refusal(|fleet| {
+        fleet.hosts[1].engine().disk.space.told = Some(0);
+        fleet.pass(1, 1);
+    });
+    assert_eq!(answers, [Answer::Unknown, Answer::NoSpace]);
+}
+
+/// Source: as above.
+#[test]
+fn a_write_that_was_proposed_is_not_refused_at_a_stop() {
+    let answers = answers_after_a_refusal(|fleet| fleet.hosts[1].engine().give_up_requests());
+    assert!(matches!(answers, [Answer::Unknown, Answer::Unavailable(_)]), "{answers:?}");
 }
