@@ -102,7 +102,8 @@ impl Drafts {
         let sum =
             |bytes: fn(&Draft) -> u64| self.all.values().map(bytes).fold(0, u64::saturating_add);
         // Each draft counts with its present size, because its holes and shared blocks take space once they are
-        // written. For one that is being filled, that is only the part copied so far.
+        // written. For one that is being filled, that is only the part copied so far. The rest may take no space, as
+        // shared blocks or holes, so `Engine::fill` checks the free space before each piece instead.
         let needed = sum(|draft| draft.size).saturating_add(more);
         // What the drafts have written is already missing from `free_bytes`, and would otherwise count twice. Rewrites
         // inflate `written`, so it is capped at the size.

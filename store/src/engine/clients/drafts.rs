@@ -21,6 +21,10 @@ use crate::engine::clients::version_reads::VersionRead;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 
+/// Free bytes at which the filling of a draft is given up. It is more than the node needs to go on, and less than a new
+/// draft has to leave, so that other small writes do not end one that has just fitted.
+const FILL_LEFT_BYTES: u64 = LEFT_BYTES / 2;
+
 impl Engine {
     /// Begins an empty draft, or one with the bytes that a path had after an entry. `announced_bytes` is the size that
     /// the client means to write, so that a lack of space shows before the upload.
@@ -107,6 +111,12 @@ impl Engine {
         let filled = match self.read_version(range)? {
             VersionRead::Later => Ok(()),
             VersionRead::Refused(answer) => Err(answer),
+            // Drafts that are filled together were each admitted against the same free space. A full disk would halt
+            // the node, and these drafts would never end and free it.
+            VersionRead::Piece(_) if self.free_bytes() < FILL_LEFT_BYTES => {
+                self.disk.history.make_room(range.size.saturating_add(LEFT_BYTES));
+                Err(Answer::NoSpace)
+            }
             VersionRead::Piece(piece) => {
                 // Before the first piece, the draft clones a file that should have the version. Each verified piece is
                 // still compared with the clone, so a wrong byte there does no harm. A clone at a later piece could

@@ -10,7 +10,7 @@ use pickbox_types::files::{
 use pickbox_types::name::Name;
 use pickbox_types::op::Refusal;
 use pickbox_types::record::Body;
-use pickbox_types::requests::{Answer, Query};
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
 
 use super::fleet::{Fleet, rel, share};
 use crate::contents::message::OfferRefusal;
@@ -416,4 +416,40 @@ fn large_drafts_end_with_their_transactions() {
     assert!(matches!(answer.try_recv(), Ok(Answer::Unavailable(_))));
     let Some((1, ContentCommand::End { ticket, .. })) = fleet.told.last() else { panic!() };
     assert_eq!(*ticket, offer.ticket);
+}
+
+/// Each version fits, but not all of them. A full disk would halt the node, and with it the drafts that take the space.
+#[test]
+fn drafts_that_are_filled_together_do_not_fill_the_disk() {
+    const MIB: u64 = 1 << 20;
+    let mut fleet = Fleet::new(1);
+    let id = large_draft(&mut fleet, 0, "four", 8);
+    let index = fleet.done(0, put_draft("large", id));
+    fleet.converge();
+    let staging = fleet.hosts[0].state().join("staging");
+    let free_bytes = || {
+        let files = std::fs::read_dir(&staging).unwrap().map(Result::unwrap);
+        let drafts = files.filter(|file| file.file_name().to_string_lossy().contains("draft"));
+        let taken: u64 = drafts.map(|file| file.metadata().unwrap().len()).sum();
+        (LEFT_BYTES + 20 * MIB).saturating_sub(taken)
+    };
+    fleet.hosts[0].engine().disk.space.told = Some(free_bytes());
+    let (send, answers) = std::sync::mpsc::channel();
+    for _ in 0..10 {
+        let send = send.clone();
+        let reply = Box::new(move |answer| send.send(answer).unwrap());
+        let from = Some((rel("large"), index));
+        let query = Query::File(FileQuery::Draft { from, announced_bytes: 0 });
+        let request = Request { query, freshness: Freshness::Local, reply };
+        fleet.hosts[0].engine().event(Event::Request(request)).unwrap();
+    }
+    for _ in 0..1_000 {
+        fleet.hosts[0].engine().disk.space.told = Some(free_bytes());
+        fleet.pass(0, 1);
+    }
+    assert_eq!(fleet.hosts[0].engine().metrics.counters.space_shortages, 0);
+    let answers: Vec<_> = answers.try_iter().collect();
+    assert_eq!(answers.len(), 10);
+    assert!(answers.contains(&Answer::NoSpace), "{answers:?}");
+    assert!(answers.iter().any(|answer| matches!(answer, Answer::File(FileAnswer::Draft(_)))));
 }
