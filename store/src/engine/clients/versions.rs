@@ -129,20 +129,21 @@ impl Engine {
     /// The versions of a path, newest first: those of its current file under all names, and those of the
     /// files that were there before.
     pub(in crate::engine) fn versions(&self, path: &RelPath) -> Result<Vec<VersionLine>, Fatal> {
-        let mut rows = self.index.newest_history(&HistoryFilter::Path(path), VERSIONS_MAX)?;
+        // One row beyond the limit shows that there are older ones.
+        let rows_max = VERSIONS_MAX + 1;
+        let mut rows = self.index.newest_history(&HistoryFilter::Path(path), rows_max)?;
         let mut lines = Vec::new();
         if let Some(id) = self.index.resolve(path)?
             && let Some(record) = self.index.record(id)?
         {
             lines.push(self.current(path.clone(), &record));
-            rows.extend(self.index.newest_history(&HistoryFilter::File(id), VERSIONS_MAX)?);
+            rows.extend(self.index.newest_history(&HistoryFilter::File(id), rows_max)?);
         }
         rows.sort_by_key(|row| std::cmp::Reverse(row.key));
         // A version of the current file at this very path was found by both searches.
         rows.dedup_by_key(|row| row.key);
         for row in rows {
-            // One line beyond the limit shows that there are older ones. Each search above ends at the limit, so older
-            // ones go unnoticed if the rows give exactly that many lines.
+            // Further lines would only be cut off.
             if lines.len() > VERSIONS_MAX {
                 break;
             }

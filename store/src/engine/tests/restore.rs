@@ -234,3 +234,25 @@ fn the_steps_of_an_exact_restore_wait_for_the_upgrade() {
     }
     assert_eq!(fleet.log_len(), length);
 }
+
+/// A list that is cut off says so, also if no current version and no deletion adds a line to the rows of the history.
+#[test]
+fn a_path_whose_file_was_renamed_tells_of_its_older_versions() {
+    let mut fleet = Fleet::new(1);
+    for number in 0..1_010 {
+        let data = format!("{number}").into_bytes();
+        let answer = fleet.ask_only(0, Query::Put { path: rel("f"), data });
+        fleet.commit(0);
+        while fleet.deliver(0) {}
+        assert!(matches!(answer.try_recv(), Ok(Answer::Committed(_))));
+    }
+    fleet.converge();
+    fs::rename(fleet.hosts[0].path("f"), fleet.hosts[0].path("g")).unwrap();
+    fleet.walk(0);
+    fleet.settle();
+    for path in ["g", "f"] {
+        let Answer::Versions(lines) = fleet.ask(0, Query::Log(rel(path))) else { panic!() };
+        assert_eq!(lines.len(), 1_000, "{path}");
+        assert!(lines[999].has_older, "{path}");
+    }
+}
