@@ -143,14 +143,12 @@ impl Engine {
         }
     }
 
-    /// Sends this node's state to all after a difference, so that every node can count. It does not answer twice in a
-    /// row at one position, or two nodes that differ there would answer each other for ever. Only the last position is
-    /// remembered, so differences at two positions in turn are answered each time.
+    /// Sends this node's state to all after a difference, so that every node can count. It answers only once at each
+    /// position, or two nodes that differ would answer each other for ever.
     fn answer_difference(&mut self, mine: StateDigest) -> Result<(), Fatal> {
-        if self.cluster.comparison.answered == mine.position {
+        if !self.cluster.comparison.note_answer(mine.position.index) {
             return Ok(());
         }
-        self.cluster.comparison.answered = mine.position;
         self.metrics.counters.digest_differences += 1;
         log::error!(
             "event=digests_differ index={} digest={} nodes={:?}",

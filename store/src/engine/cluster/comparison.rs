@@ -5,7 +5,7 @@
 //! *outvoted*, and stops replicating, only if a majority of all members agrees on another state. With less, nobody can
 //! tell who is right, and stopping could halt the sound nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_raft_core::ids::{Index, LogPosition, NodeId};
 use pickbox_types::digest::Digest;
@@ -76,9 +76,9 @@ pub(in crate::engine) struct Comparison {
     pub(super) told: LogPosition,
     /// The earliest time of the next report.
     pub(super) next_tell_ms: u64,
-    /// The last position at which this node sent its digest to all because of a difference. Without it, two nodes that
-    /// differ at that position would answer each other for ever.
-    pub(super) answered: LogPosition,
+    /// The entries at which this node sent its digest to all because of a difference: remembered milestones, and at
+    /// most one other. Without them, two nodes that differ there would answer each other for ever.
+    answered: BTreeSet<Index>,
     /// The members that differed when they were last compared.
     pub(super) differing: Vec<NodeId>,
     /// The position at which this node was outvoted.
@@ -107,6 +107,13 @@ impl Comparison {
 
     pub(super) fn last_milestone(&self) -> Option<StateDigest> {
         self.milestones.last_key_value().map(|(_, state)| *state)
+    }
+
+    /// Notes that a difference at this entry is answered, and returns whether that is the first time.
+    pub(super) fn note_answer(&mut self, index: Index) -> bool {
+        // An earlier entry that is no remembered milestone cannot be compared again.
+        self.answered.retain(|other| *other >= index || self.milestones.contains_key(other));
+        self.answered.insert(index)
     }
 
     /// Remembers the state of another member.

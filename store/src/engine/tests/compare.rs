@@ -1,5 +1,7 @@
 //! Promise P3: equal positions mean equal digests, and the nodes see to it themselves.
 
+use std::collections::VecDeque;
+
 use pickbox_types::files::FileQuery;
 use pickbox_types::requests::{Answer, Freshness, Query, Request};
 
@@ -96,4 +98,31 @@ fn a_node_that_is_outvoted_refuses_fresh_reads() {
     fleet.give(1, Event::Request(Request { query, freshness: Freshness::Fresh, reply }));
     let answer = answers.try_recv();
     assert!(matches!(&answer, Ok(Answer::Blocked(why)) if why.contains("--rejoin")), "{answer:?}");
+}
+
+/// Each node reports its last milestone and its position. Both differ, and the answers must not call for new ones.
+#[test]
+fn a_difference_at_two_positions_is_answered_once_for_each() {
+    let mut fleet = Fleet::new(2);
+    share(&mut fleet, 0, "f", "one");
+    fleet.hosts[1].engine().index.rot();
+    fleet.wire = Some(VecDeque::new());
+    for number in 0..260 {
+        let data = format!("{number}").into_bytes();
+        let _answer = fleet.ask_only(0, Query::Put { path: rel("f"), data });
+        fleet.commit(0);
+        while fleet.deliver(0) | fleet.deliver(1) {}
+    }
+    fleet.wire = Some(VecDeque::new());
+    for at in 0..2 {
+        fleet.pass(at, 6_000);
+    }
+    for _ in 0..200 {
+        let Some(letter) = fleet.wire.as_mut().unwrap().pop_front() else { break };
+        fleet.carry(letter);
+    }
+    for host in &mut fleet.hosts {
+        assert_eq!(host.engine().metrics.counters.digest_differences, 2);
+    }
+    assert_eq!(fleet.wire.unwrap().len(), 0);
 }
