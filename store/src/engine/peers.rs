@@ -49,7 +49,7 @@ impl Engine {
     /// The questions include orders, and some must get through: a decision about a hold is sent only once, and the
     /// deletion of a snapshot may be what frees the disk. The others come along, since questions are not filtered by
     /// kind. A decision about a hold changes rows only in memory until there is space. An order to pause is written to
-    /// a small file, and a failure of that ends the daemon.
+    /// a small file; without space for that, it is not confirmed, and so is repeated.
     ///
     /// Other messages may lead to writes, and are dropped. State transfers are repeated, and so is this node's order to
     /// pause or resume, whose answer is dropped. But a `why` asked here then lacks the other nodes' facts, and a

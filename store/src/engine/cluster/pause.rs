@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_fs::{NewFile, Properties};
+use pickbox_fs::{FolderError, NewFile, Properties};
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::advice::inert;
 use pickbox_types::name::Name;
@@ -50,8 +50,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Stores an order durably. `is_for_all` says that this node still has to distribute it.
-    fn store_order(&self, order: &Order, is_for_all: bool) -> Result<(), Fatal> {
+    /// Stores an order durably. `is_for_all` says that this node still has to distribute it. Returns false if the
+    /// disk has no space for it; the former order then stays.
+    fn store_order(&self, order: &Order, is_for_all: bool) -> Result<bool, Fatal> {
         let bytes = postcard::to_allocvec(&(order, is_for_all)).map_err(|_| Fatal::Encode)?;
         let root = self.disk.state.dir()?;
         let mut former = files_called(&root, PREFIX)?;
@@ -63,14 +64,17 @@ impl Engine {
             root.unlink(&name)?;
             former.retain(|other| *other != name);
         }
-        root.write_new(
-            &name,
-            NewFile { bytes: &bytes, properties: Properties::OURS, xattrs: Xattrs::NONE },
-        )?;
+        let file = NewFile { bytes: &bytes, properties: Properties::OURS, xattrs: Xattrs::NONE };
+        match root.write_new(&name, file) {
+            Ok(_) => {}
+            // A node with a full disk still votes, so its end could cost the cluster its majority.
+            Err(FolderError::NoSpace(_)) => return Ok(false),
+            Err(error) => return Err(error.into()),
+        }
         root.sync_file_system()?;
         // Only now, so that a crash always leaves an order.
         former.iter().try_for_each(|name| root.unlink(name))?;
-        Ok(())
+        Ok(true)
     }
 
     /// A person pauses or resumes this node, or all. The answer has the former pause, if there was one.
@@ -88,27 +92,37 @@ impl Engine {
         let node = self.name.clone();
         let Order { node: former, why: reason, .. } = &self.cluster.pause.order;
         let before = reason.clone().map(|reason| (former.clone(), reason));
-        self.take_order(Order { at_ms, node, why }, (scope == Scope::All).then(BTreeSet::new))?;
+        let told = (scope == Scope::All).then(BTreeSet::new);
+        if !self.take_order(Order { at_ms, node, why }, told)? {
+            return Ok(Answer::NoSpace);
+        }
         self.pause_tick()?;
         Ok(Answer::PauseChanged(before))
     }
 
     /// Puts an order into effect. `told` is `Some` if this node has to distribute it. The distribution of
-    /// a former order ends, so members that have not answered do not get that one from this node.
-    fn take_order(&mut self, order: Order, told: Option<BTreeSet<NodeId>>) -> Result<(), Fatal> {
+    /// a former order ends, so members that have not answered do not get that one from this node. Returns false, and
+    /// changes nothing, if the disk has no space for the order: a restart would undo it unnoticed.
+    fn take_order(&mut self, order: Order, told: Option<BTreeSet<NodeId>>) -> Result<bool, Fatal> {
+        if !self.store_order(&order, told.is_some())? {
+            if self.may_log() {
+                log::warn!("event=order_not_stored by={} reason=NoSpace", order.node);
+            }
+            return Ok(false);
+        }
         match &order.why {
             Some(why) => {
                 log::warn!("event=paused by={} why=\"{}\"", order.node, why.escape_debug());
             }
             None => log::warn!("event=resumed by={}", order.node),
         }
-        self.store_order(&order, told.is_some())?;
         self.cluster.pause = Pause { order, told, next_ms: 0 };
-        Ok(())
+        Ok(true)
     }
 
-    /// Takes an order that another node distributes, unless this node has the same or a later one.
-    pub(in crate::engine) fn ordered(&mut self, order: &Order) -> Result<(), Fatal> {
+    /// Takes an order that another node distributes, unless this node has the same or a later one. Returns false
+    /// if the disk has no space for it.
+    pub(in crate::engine) fn ordered(&mut self, order: &Order) -> Result<bool, Fatal> {
         // Orders are repeated. An earlier time is an outdated order: an old pause would stop this node again after it
         // has resumed. An equal time is taken for a repetition, which need not be stored and logged again. If two nodes
         // give different orders the same time, each node keeps the one that it got first.
@@ -116,9 +130,9 @@ impl Engine {
             let mut order = order.clone();
             cut(&mut order.node);
             order.why.iter_mut().for_each(cut);
-            self.take_order(order, None)?;
+            return self.take_order(order, None);
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Repeats the order to the members that do not know it.
@@ -132,9 +146,10 @@ impl Engine {
         // While a member has not answered, an order to resume is repeated too, or that member would stay paused.
         if silent.is_empty() && !self.cluster.pause.is_on() {
             // All members have resumed, and later ones join without a pause. An order to pause is kept up instead,
-            // since a member that joins has to get it too.
-            self.store_order(&self.cluster.pause.order, false)?;
-            self.cluster.pause.told = None;
+            // since a member that joins has to get it too. On a full disk, the next repetition tries again.
+            if self.store_order(&self.cluster.pause.order, false)? {
+                self.cluster.pause.told = None;
+            }
         }
         // The request needs no number: the answer names the order by its time, and `Pause::known_by` adds to `told`.
         for peer in silent {

@@ -66,7 +66,10 @@ impl Engine {
             },
             // A person paused or resumed all nodes.
             PeerRequest::Order(order) => {
-                self.ordered(order)?;
+                if !self.ordered(order)? {
+                    // The disk is full. Without a response, the sender repeats the order.
+                    return Ok(());
+                }
                 // Also if this node has a later order, so that the sender stops repeating this one.
                 PeerResponse::Ordered { at_ms: order.at_ms }
             }

@@ -1,14 +1,15 @@
 //! Trap T21: a full disk.
 
+use pickbox_fs::simulated::FileSystem;
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::requests::{Answer, Query};
+use pickbox_types::requests::{Answer, Query, Scope};
 
 use super::fleet::{Fleet, rel};
 use super::tools::set_immutable;
 use crate::contents::message::OfferRefusal;
 use crate::contents::{ContentEvent, FetchFailure, Ticket};
-use crate::engine::Event;
+use crate::engine::{Event, StateDir};
 
 fn shared(fleet: &mut Fleet, path: &str) {
     fleet.hosts[0].write(path, path);
@@ -182,4 +183,43 @@ fn what_is_blocked_keeps_nothing_else_waiting() {
     assert!(set_immutable(&many, false));
     fleet.converge();
     fleet.assert_same();
+}
+
+/// Gives a host a state directory that takes no byte, and returns its real one.
+fn fill_state_directory(fleet: &mut Fleet, at: usize) -> StateDir {
+    let volume = FileSystem::new();
+    let full = StateDir::simulated(volume.folder("").unwrap()).unwrap();
+    volume.set_capacity(0);
+    let disk = &mut fleet.hosts[at].engine().disk;
+    disk.space.told = Some(0);
+    std::mem::replace(&mut disk.state, full)
+}
+
+fn free_state_directory(fleet: &mut Fleet, at: usize, real: StateDir) {
+    let disk = &mut fleet.hosts[at].engine().disk;
+    disk.space.told = None;
+    disk.state = real;
+}
+
+/// The daemon goes on, since it still votes, and gets the order when it has space.
+#[test]
+fn an_order_to_pause_that_cannot_be_stored_is_not_confirmed() {
+    let pause = |scope| Query::SetPause(scope, Some("test".to_owned()));
+    let mut fleet = Fleet::new(2);
+    let real = fill_state_directory(&mut fleet, 1);
+    assert_eq!(fleet.ask(0, pause(Scope::All)), Answer::PauseChanged(None));
+    assert_eq!(fleet.ask(1, pause(Scope::Here)), Answer::NoSpace);
+    assert!(!fleet.hosts[1].engine().cluster.pause.is_on());
+    free_state_directory(&mut fleet, 1, real);
+    fleet.settle();
+    assert!(fleet.hosts[1].engine().cluster.pause.is_on());
+
+    // The disk fills before the node has noted that all members have resumed.
+    let _answer = fleet.ask_only(0, Query::SetPause(Scope::All, None));
+    let real = fill_state_directory(&mut fleet, 0);
+    fleet.pass(0, 10_000);
+    fleet.hosts[0].engine().pause_tick().unwrap();
+    free_state_directory(&mut fleet, 0, real);
+    shared(&mut fleet, "a");
+    assert_eq!(fleet.hosts[1].read("a"), "a");
 }
