@@ -55,6 +55,14 @@ impl TurnShelf {
         Ok(record.and_then(|record| state_file::read(&record, TURN_FILE)).known()?.flatten())
     }
 
+    /// When the `TURN_FILE` of a record was written, whether or not it can be read. `None` if the record is incomplete.
+    fn completed_ms(&self, name: &Name) -> Result<Option<u64>, FolderError> {
+        let record = Found::from(self.0.open_dir(name));
+        let stat =
+            record.and_then(|record| record.look(&Name::made(TURN_FILE.to_owned()))).known()?;
+        Ok(stat.map(|stat| u64::try_from(stat.mtime.secs).unwrap_or(0).saturating_mul(1_000)))
+    }
+
     /// Records a directory of the folder as it is now. The inner error is one of this disk, and costs only the record.
     /// `token` is the entry that granted the turn's lock, so it names the turn and orders the records.
     pub(in crate::engine) fn record(
@@ -67,7 +75,7 @@ impl TurnShelf {
     ) -> Result<Result<(), Box<dyn Error>>, Fatal> {
         // A record that exists, or may exist, stays. After a restart the log is applied again, but the directory may no
         // longer be as it was left.
-        match self.turn(&turn_name(token)) {
+        match self.completed_ms(&turn_name(token)) {
             Ok(None) => {}
             known => return Ok(known.map(drop).map_err(Into::into)),
         }
@@ -119,11 +127,15 @@ impl TurnShelf {
     /// no problem still points the admin to them.
     pub(in crate::engine) fn expire(&self, wall_ms: u64) -> Result<(), FolderError> {
         for name in names(&self.0)? {
-            let is_old = |turn: LostTurn| wall_ms.saturating_sub(turn.recorded_ms) >= UNREPORTED_MS;
+            // A record may be the only copy of lost writes. So if its `TURN_FILE` cannot be read or decoded, the time
+            // of that file counts. One that cannot be opened ends the search.
+            let recorded_ms = match self.turn(&name)? {
+                Some(turn) => Some(turn.recorded_ms),
+                None => self.completed_ms(&name)?,
+            };
             // A record is written in one step on this thread, so an incomplete one was left by a crash and will never
-            // be finished. A `TURN_FILE` that opens but cannot be read or decoded counts as missing too. One that
-            // cannot be opened ends the search instead: its record may be the only copy of lost writes.
-            if self.turn(&name)?.is_none_or(is_old) {
+            // be finished.
+            if recorded_ms.is_none_or(|at_ms| wall_ms.saturating_sub(at_ms) >= UNREPORTED_MS) {
                 remove_tree(&self.0, &name, 1)?;
             }
         }
@@ -172,5 +184,31 @@ mod tests {
         disk.rename("saved", "discarded/turns/1/turn").unwrap();
         let tokens: Vec<_> = shelf.turns().unwrap().iter().map(|turn| turn.token.get()).collect();
         assert_eq!(tokens, [1, 2]);
+    }
+
+    #[test]
+    fn a_damaged_record_stays_until_its_time_is_over() {
+        let disk = FileSystem::new();
+        for path in ["discarded", "folder", "folder/app"] {
+            disk.make_dir(path).unwrap();
+        }
+        disk.write("folder/app/data", b"unsent").unwrap();
+        let folder = disk.folder("folder").unwrap();
+        let shelf = TurnShelf::create(disk.folder("discarded").unwrap().root()).unwrap();
+        let now_ms = u64::try_from(folder.root().wall().as_millis()).unwrap();
+        let record = || {
+            let token = Index::new(1);
+            shelf.record(&folder, &rel("app"), token, now_ms, &mut AllChanged).unwrap().unwrap();
+        };
+        record();
+        disk.write("discarded/turns/1/turn", b"damaged").unwrap();
+        // This one is incomplete.
+        disk.make_dir("discarded/turns/2").unwrap();
+        shelf.expire(now_ms + UNREPORTED_MS / 2).unwrap();
+        assert_eq!(disk.names("discarded/turns").unwrap(), ["1"]);
+        record();
+        assert_eq!(disk.read("discarded/turns/1/turn").unwrap(), b"damaged");
+        shelf.expire(now_ms + 2 * UNREPORTED_MS).unwrap();
+        assert!(disk.names("discarded/turns").unwrap().is_empty());
     }
 }
