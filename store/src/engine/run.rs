@@ -465,7 +465,7 @@ impl Engine {
                 Ok(())
             }
             // A copy of a database may refer to this file, which can no longer be sent. Such a copy is given up.
-            Sighting::DeletedUnseen(path) => self.miss(&path),
+            Sighting::DeletedUnseen(path) => self.miss(&path, false),
             Sighting::Delayed { path, by_ms } => self.change_was_delayed(&path, by_ms),
             Sighting::EventsLost => {
                 // The copies of databases that wait to be sent may refer to files that came and went unreported, so

@@ -155,3 +155,39 @@ fn a_start_removes_the_marker_of_an_interrupted_copy() {
     fleet.converge();
     assert_eq!((marker.exists(), fleet.hosts[0].tree()), (false, before));
 }
+
+/// The line `cache/` ignores only a directory, so a file of that name would have been sent.
+#[test]
+fn a_lost_file_with_the_name_of_an_ignored_directory_spoils_the_copy() {
+    for (way, arrives) in [
+        ("directory", true),
+        ("replaced", true),
+        ("deleted", false),
+        ("stale", false),
+        ("late", false),
+    ] {
+        let mut fleet = app("");
+        super::fleet::share(&mut fleet, 0, "app/.pickboxignore", "cache/\n");
+        let mut fleet = begin_copy(fleet);
+        fleet.hosts[0].write("app/cache", "upload");
+        let Some(Sighting::Saw(look)) = fleet.see(0, &rel("app/cache")) else { panic!("no look") };
+        fs::remove_file(fleet.hosts[0].path("app/cache")).unwrap();
+        if matches!(way, "stale" | "replaced") {
+            fleet.sight(0, Sighting::Saw(look.clone()));
+        }
+        if way == "replaced" {
+            fs::create_dir(fleet.hosts[0].path("app/cache")).unwrap();
+        }
+        pass_moment(&mut fleet);
+        let hint = Hint::PRECEDES_COPY;
+        match way {
+            "directory" => {
+                fleet.sight(0, Sighting::Saw(Observation { seen: Seen::Gone, hint, ..look }));
+            }
+            "deleted" => fleet.sight(0, Sighting::DeletedUnseen(look.path)),
+            "late" => fleet.sight(0, Sighting::Saw(Observation { hint, ..look })),
+            _ => {}
+        }
+        assert_eq!(copy_arrives(&mut fleet), arrives, "{way}");
+    }
+}

@@ -14,8 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_types::alarm::Alarm;
 use pickbox_types::name::RelPath;
-use pickbox_types::observation::{CopyMoment, Observation, Seen};
+use pickbox_types::observation::{CopyMoment, Hint, Observation, Seen};
 use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::stat::Kind;
 
 use super::reused_names::AtName;
 use crate::engine::fatal::Fatal;
@@ -117,7 +118,7 @@ impl Engine {
         }
         // So may files in a new directory that had no watch yet.
         let mut unwatched = moment.unwatched.iter().filter(|path| path.overlaps(&moment.directory));
-        unwatched.try_for_each(|path| self.miss(path))?;
+        unwatched.try_for_each(|path| self.miss(path, true))?;
         // Any reported path in the directory counts, unless the watcher saw it deleted before the moment.
         let existed = |path: &RelPath| moment.had(path);
         // These names were seen, but had changed or gone before they could get a row. Without a row, such a file cannot
@@ -129,7 +130,12 @@ impl Engine {
                 && let Some(path) =
                     self.path_of_row(parent)?.map(|directory| directory.join(&name)).filter(existed)
             {
-                self.miss(&path)?;
+                // The sighting of an ignored directory ends no request, so it would spoil every copy.
+                if self.look(parent, &name).may_be(|stat| stat.kind == Kind::Directory) {
+                    self.miss(&path, true)?;
+                } else {
+                    self.miss_any_kind(&path)?;
+                }
                 self.ask_while_waiting(parent, &name)?;
             }
         }
@@ -138,7 +144,7 @@ impl Engine {
             match self.writers.reused.outdated(id) {
                 None => self.need(id, &path)?,
                 // The row still shows a deleted file, and so does not stand for the successor that existed.
-                Some(AtName::Successor) => self.miss(&path)?,
+                Some(AtName::Successor) => self.miss_any_kind(&path)?,
                 // The row's file was deleted before, and no complete one had its name.
                 Some(AtName::NothingComplete) => {}
             }
@@ -154,13 +160,20 @@ impl Engine {
         // would never be sent either.
         let is_left_out =
             matches!(look.seen, Seen::Busy(_) | Seen::Special(_) | Seen::Unreadable(_));
+        let is_directory = match look.seen {
+            Seen::Directory(_) => true,
+            // Only a write shows that it was a file. Otherwise it counts as a directory, or an ignored one that comes
+            // and goes could keep the database unsent for ever.
+            Seen::Gone | Seen::ParentGone => !look.hint.has(Hint::WROTE),
+            _ => false,
+        };
         self.observe(look)?;
         if let Some(id) = self.resolve_local(&path)?
             && self.row(id)?.is_some_and(|row| !self.lacks_file(id, &row))
         {
             return self.need(id, &path);
         }
-        if is_left_out { Ok(()) } else { self.miss(&path) }
+        if is_left_out { Ok(()) } else { self.miss(&path, is_directory) }
     }
 
     /// Whether a row shows no file, or a deleted one.
@@ -187,16 +200,24 @@ impl Engine {
     }
 
     /// Spoils the copies because a file or directory existed at their moment, and no row stands for all of it.
-    pub(in crate::engine) fn miss(&mut self, path: &RelPath) -> Result<(), Fatal> {
+    pub(in crate::engine) fn miss(
+        &mut self,
+        path: &RelPath,
+        is_directory: bool,
+    ) -> Result<(), Fatal> {
         // SQLite's side files and ignored paths are never sent, so no copy needs them. They come and go all the time,
-        // and spoiling copies for them could keep the database unsent for ever. It may be too late to learn whether the
-        // path was a file or a directory. It is matched as a directory (`true`), since every pattern applies to those.
-        // So a file that has the name of an ignored directory (`cache/`) spoils no copy either, although it would have
-        // been sent.
-        if !self.is_side_file(path) && self.ignored_here(path, true)?.is_none() {
+        // and spoiling copies for them could keep the database unsent for ever. The kind matters, since a line such as
+        // `cache/` ignores no file.
+        if !self.is_side_file(path) && self.ignored_here(path, is_directory)?.is_none() {
             self.spoil_copies(path);
         }
         Ok(())
+    }
+
+    /// As [`Self::miss`], for an entry of unknown kind. It spoils the copies unless it is ignored as both kinds.
+    fn miss_any_kind(&mut self, path: &RelPath) -> Result<(), Fatal> {
+        self.miss(path, false)?;
+        self.miss(path, true)
     }
 
     /// Whether a copy needs the file of a row.
