@@ -19,7 +19,7 @@ use pickbox_types::cuts::marks::{CutMark, CutMarks, Suspicion};
 use pickbox_types::cuts::open::{IoMode, OpenFile};
 use pickbox_types::directory_time::stands_for;
 use pickbox_types::ignored::{IGNORE_BYTES_MAX, Rules, is_ignore_file, is_own};
-use pickbox_types::name::{Name, RelPath};
+use pickbox_types::name::{Name, PATH_BYTES_MAX, RelPath};
 use pickbox_types::observation::WatchRequest;
 use pickbox_types::record::{Body, Record};
 use pickbox_types::stat::{Kind, Stat};
@@ -352,9 +352,10 @@ impl Step<'_> {
                 self.effect(CutEffect::LeaveOut(path.clone(), LeftOut::UndecodableRules));
                 return Err(Interruption::File(path.clone(), Obstacle::Unreadable));
             }
-            // The log cannot take this path, and the cut would be incomplete without it.
-            _ if path.checked().is_err() => {
-                return Err(Interruption::File(path.clone(), Obstacle::Unreadable));
+            // The log cannot take this path, and the cut would be incomplete without it. Its directory is named
+            // instead, since no client could decode this path either.
+            _ if path.as_bytes().len() > PATH_BYTES_MAX => {
+                return Err(Interruption::File(parent, Obstacle::Unreadable));
             }
             _ => {
                 return Ok(Finding::Entry(Box::new(Sight { path: path.clone(), dir, name, stat })));

@@ -262,3 +262,24 @@ proptest! {
         prop_assert!(!supervisor.stands_still() && rig.cuts.pending_count() == 0);
     }
 }
+
+#[test]
+fn a_path_that_is_too_long_for_the_log_fails_the_cut_before_it_is_proposed() {
+    let mut rig = Rig::new();
+    let level = "d".repeat(250);
+    let mut path = "folder/app/short".to_owned();
+    rig.fs.make_dir(&path).unwrap();
+    for _ in 0..15 {
+        path = format!("{path}/{level}");
+        rig.fs.make_dir(&path).unwrap();
+    }
+    // No system call takes the whole path, so the file gets it by a rename.
+    rig.fs.write(&format!("{path}/{}", "f".repeat(100)), b"text").unwrap();
+    rig.fs.rename("folder/app/short", &format!("folder/app/{level}")).unwrap();
+    let mut supervisor = Supervisor::default();
+    supervisor.run(&mut rig, 30);
+    let flush = rig.cuts.demand(&rel("app"));
+    supervisor.run(&mut rig, 600);
+    assert_eq!(rig.cuts.refusals(&rel("app"), flush).count(), 1);
+    assert!(rig.in_log().is_empty());
+}
