@@ -67,6 +67,7 @@ mod ignore_state;
 mod ignored_rows;
 mod last_versions;
 mod leftovers;
+mod long_paths;
 mod lost_pins;
 mod paths;
 mod pin_upkeep;

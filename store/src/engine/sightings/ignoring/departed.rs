@@ -44,6 +44,7 @@ impl FormerPath {
 /// are not complete. `succeeded_at` is left out, because the numbers of moves last for one run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct StoredPath {
+    #[serde(deserialize_with = "super::long_paths::one")]
     path: RelPath,
     texts: Vec<(RelPath, Vec<u8>)>,
 }

@@ -390,9 +390,8 @@ impl Engine {
             let below = at.below.join(&name);
             if self.pin_entry(search, at, &name, kind)? {
                 search.found.push((below, kind));
-            } else if kind == Kind::Directory && below.checked().is_ok() {
-                // An ignored directory is pinned as a whole, so only the others are entered. `checked` is only
-                // defensive: it tests the names of a path, which come from listings here.
+            } else if kind == Kind::Directory {
+                // An ignored directory is pinned as a whole, so only the others are entered.
                 search.stack.push(Subdirectory {
                     parent: dir.clone(),
                     parent_row: at.row,
@@ -439,9 +438,8 @@ impl Engine {
         };
         // The rule that ignored the entry, and the path at which it did.
         let ignored = search.rest.from.iter().take(path_count).find_map(|former| {
-            // `checked` tests the names of a path and not its length. These names are valid, so it is only defensive.
-            let origin =
-                Some(joined(&former.path, &below)).filter(|origin| origin.checked().is_ok())?;
+            // A path that is too long for the log needs its pin too: the new one may be short enough to be sent.
+            let origin = joined(&former.path, &below);
             // An undecodable ignore file may have been meant to ignore it, so the loss of that file releases nothing.
             let undecodable = || {
                 let rule = former.rules.undecodable_above(&origin)?;

@@ -36,6 +36,7 @@ pub(super) struct Unsearched {
     /// log never had.
     pub(super) pinning: Pinning,
     /// The directories to search, by their paths below it.
+    #[serde(deserialize_with = "super::long_paths::list")]
     pub(super) gaps: Vec<RelPath>,
     /// When `search` last found it with a row, in milliseconds of this run. After a start it is zero, so the time for
     /// the directory to come back begins anew.

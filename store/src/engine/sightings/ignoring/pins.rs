@@ -49,9 +49,11 @@ impl DirectoryKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Pin {
     /// The path at which the rule ignored it.
+    #[serde(deserialize_with = "super::long_paths::one")]
     origin: RelPath,
     pub(super) is_directory: bool,
     /// The ignore file that had the rule, by its path of that time.
+    #[serde(deserialize_with = "super::long_paths::one")]
     file: RelPath,
     line: u32,
     pattern: String,
@@ -155,8 +157,10 @@ impl Pin {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Home {
     pub(super) directory: DirectoryKey,
+    #[serde(deserialize_with = "super::long_paths::one")]
     pub(super) path: RelPath,
     /// The ignored files and directories that moved with it, relative to it.
+    #[serde(deserialize_with = "super::long_paths::list")]
     pub(super) entries: Vec<RelPath>,
     /// Whether a user of this host moved it. The entries are then copied and not moved, since that user may go back to
     /// it.

@@ -67,3 +67,30 @@ fn a_host_goes_on_once_it_can_write_its_pins() {
         assert_keys_stay(&mut fleet, at);
     }
 }
+
+#[test]
+fn a_pin_whose_former_path_is_too_long_for_the_log_outlasts_a_restart() {
+    let mut fleet = site_on(pair_at(Level::UNTRACK), (super::TOP_RULES, "/site/**/key*\n"));
+    let level = "d".repeat(250);
+    let below = [level.as_str(); 15].join("/");
+    let name = pickbox_types::name::Name::new("key".repeat(40)).unwrap();
+    // No system call takes the whole path, so the file gets it by a rename.
+    let host = &fleet.hosts[0];
+    fs::create_dir_all(host.path(&format!("site/short/{below}"))).unwrap();
+    host.write(&format!("site/short/{below}/{name}"), "secret");
+    fs::rename(host.path("site/short"), host.path(&format!("site/{level}"))).unwrap();
+    fleet.look(0);
+    fleet.settle();
+    fs::rename(fleet.hosts[0].path("site"), fleet.hosts[0].path("www")).unwrap();
+    fleet.look(0);
+    fleet.settle();
+    let path = rel(&format!("www/{level}/{below}")).join(&name);
+    let line = |fleet: &mut Fleet| {
+        fleet.hosts[0].engine().ignored_here(&path, false).unwrap().map(|rule| rule.line)
+    };
+    assert_eq!(line(&mut fleet), Some(1));
+    fleet.stop(0);
+    fleet.start(0);
+    fleet.settle();
+    assert_eq!(line(&mut fleet), Some(1), "after the restart");
+}
