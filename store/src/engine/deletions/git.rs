@@ -145,7 +145,7 @@ impl Engine {
         rows: &BTreeSet<LocalId>,
     ) -> Result<BTreeSet<LocalId>, Fatal> {
         let mut kept = BTreeSet::new();
-        // Both are caches: whether each repository is intact, and the values in its `packed-refs`.
+        // Both are caches: whether each repository is intact, and the refs in its `packed-refs`.
         let mut sound = BTreeMap::new();
         let mut refs = BTreeMap::new();
         for id in rows {
@@ -236,15 +236,15 @@ impl Engine {
                 .is_some_and(|(_, list)| list.seen.is_some()))
     }
 
-    /// Whether a row was a ref whose value `packed-refs` has now. Names are not compared: any packed ref with that
-    /// value keeps the commits, although the name of the deleted one may be lost. `read` caches the values of each
-    /// repository.
+    /// Whether a row was a ref that `packed-refs` has now, with its name and value. `read` caches the packed refs of
+    /// each repository.
     ///
-    /// It is not enough that `packed-refs` exists: a ref with a newer value than the packed one would lose its commits.
+    /// A ref with a newer value than the packed one would lose its commits. One whose value is packed only under
+    /// another name would be lost itself.
     fn is_packed_ref(
         &self,
         row: &Placed,
-        read: &mut BTreeMap<RelPath, BTreeSet<ContentId>>,
+        read: &mut BTreeMap<RelPath, BTreeMap<RelPath, ContentId>>,
     ) -> Result<bool, Fatal> {
         // A ref is an object id of 40 or 64 digits and a newline. The deleted file cannot be read, so its hash is
         // compared.
@@ -257,16 +257,22 @@ impl Engine {
         let Some(repository) = repository_of_refs(&path) else { return Ok(false) };
         if !read.contains_key(&repository) {
             let bytes = self.read_of_git(&repository, &named("packed-refs")).unwrap_or_default();
-            read.insert(repository.clone(), values_of_refs(&bytes));
+            read.insert(repository.clone(), packed_refs(&bytes));
         }
-        Ok(read.get(&repository).is_some_and(|values| values.contains(content)))
+        let name = path.join(&row.name).rebased(&repository, &RelPath::root());
+        Ok(name.and_then(|name| read.get(&repository)?.get(&name)) == Some(content))
     }
 }
 
-/// The contents that the files of packed refs would have. The lines are an object id and a name.
-fn values_of_refs(packed: &[u8]) -> BTreeSet<ContentId> {
-    let lines = packed.split(|byte| *byte == b'\n');
-    let ids = lines.filter_map(|line| line.split(|byte| *byte == b' ').next());
-    let ids = ids.filter(|id| matches!(id.len(), 40 | 64) && id.iter().all(u8::is_ascii_hexdigit));
-    ids.map(|id| ContentId::of(&[id, b"\n"].concat())).collect()
+/// The contents that the files of packed refs would have, by their paths in the repository. The lines are an object id
+/// and a name.
+fn packed_refs(packed: &[u8]) -> BTreeMap<RelPath, ContentId> {
+    let parse = |line: &[u8]| {
+        let mut words = line.split(|byte| *byte == b' ');
+        let id = words.next()?;
+        let name = RelPath::new(words.next()?).ok()?;
+        let is_id = matches!(id.len(), 40 | 64) && id.iter().all(u8::is_ascii_hexdigit);
+        is_id.then(|| (name, ContentId::of(&[id, b"\n"].concat())))
+    };
+    packed.split(|byte| *byte == b'\n').filter_map(parse).collect()
 }

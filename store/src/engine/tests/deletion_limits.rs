@@ -329,3 +329,20 @@ fn files_that_left_the_index_long_ago_are_held() {
     }
     assert_eq!(held(&mut fleet).len(), 1);
 }
+
+/// The commits would stay, but the names of the branches would be lost.
+#[test]
+fn refs_whose_value_is_packed_under_another_name_are_a_mass_deletion() {
+    let mut fleet = Fleet::new(2);
+    let heads = "repository.git/refs/heads";
+    std::fs::create_dir_all(fleet.hosts[1].path(heads)).unwrap();
+    let commit = "a".repeat(40);
+    fleet.hosts[1].write("repository.git/packed-refs", &format!("{commit} refs/heads/main\n"));
+    for number in 0..COUNT {
+        fleet.hosts[1].write(&format!("{heads}/{number}"), &format!("{commit}\n"));
+    }
+    fleet.look(1);
+    fleet.settle();
+    remove_tree(&mut fleet, heads);
+    assert_eq!(held(&mut fleet).len(), 1);
+}
