@@ -231,10 +231,11 @@ impl Engine {
             self.send_rules_to_watcher();
         }
         // Another directory may have the former path of a pin by now, and the watcher has passed over that name. So it
-        // is walked again, unless the path is still ignored. The pins by path do not say which are directories, so each
-        // is asked for as one. The price is that a plain file whose name matches a line such as `name/` gets no walk
-        // here, and is found only by a later event or walk.
-        let freed = old.pins().keys().filter(|path| here.by(path, true).is_none());
+        // is walked again, unless the path is still ignored. The pins by path do not say which are directories, and
+        // the new entry may be of either kind. So it must be ignored as both: a line such as `name/` matches no file.
+        let is_free =
+            |path: &RelPath| here.by(path, true).is_none() || here.by(path, false).is_none();
+        let freed = old.pins().keys().filter(|path| is_free(path));
         for directory in freed.filter_map(|path| Some(path.split()?.0)).collect::<BTreeSet<_>>() {
             if let Some(id) = self.resolve_local(&directory)? {
                 self.ask_rescan(id)?;

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use pickbox_types::observation::WatchRequest;
+
 use super::{
     BY_PATH, Fleet, KEY, Level, Pace, TOP_RULES, is_in_log, pair_at, run, secrets, set_rule, share,
     site_on,
@@ -52,4 +54,24 @@ fn a_line_for_directories_does_not_hide_a_pinned_file_from_the_status() {
     run(&mut fleet, Pace::StepByStep, &["mv site www"]);
     let lines = fleet.hosts[1].engine().store_status().unwrap().ignoring;
     assert!(lines.iter().any(|line| line.starts_with("www/config/key: stays on")), "{lines:?}");
+}
+
+/// The watcher passes over the new file while the pin of the former directory still has its path.
+#[test]
+fn a_line_for_directories_does_not_prevent_the_walk_for_a_freed_pin() {
+    for rules in ["/site/config/key\n*.o\n", "/site/config/key\nkey/\n"] {
+        let mut fleet = site();
+        share(&mut fleet, 0, TOP_RULES, rules);
+        run(&mut fleet, Pace::StepByStep, &["mv site www"]);
+        let host = &fleet.hosts[0];
+        fs::rename(host.path("www/config"), host.path("www/old")).unwrap();
+        fs::create_dir(host.path("www/config")).unwrap();
+        host.write("www/config/key", "public");
+        let directory = super::rel("www/config");
+        let look = fleet.see(0, &directory).unwrap();
+        fleet.tell(0, look);
+        fleet.pass(0, 1);
+        let asked = fleet.asked(0);
+        assert!(asked.contains(&WatchRequest::Rescan(directory)), "{rules:?} {asked:?}");
+    }
 }
