@@ -64,13 +64,14 @@ impl fmt::Display for FolderMismatch {
 }
 
 impl Fatal {
-    /// Whether the index is damaged, so that the node needs a new state.
+    /// Whether the index is damaged, so that the node needs a new state. The daemon then marks its state as lost, which
+    /// a passing error must not cause.
     #[must_use]
     pub fn is_damaged_index(&self) -> bool {
         matches!(self, Self::Index(error) if error.is_damage())
     }
 
-    /// Whether the disk was full.
+    /// Whether the disk was full. The node ends all the same; this only makes its last message ask for space.
     #[must_use]
     pub fn is_no_space(&self) -> bool {
         match self {

@@ -117,13 +117,16 @@ impl Halt {
             Self::FolderGone | Self::ExistingFiles => {
                 &[Propose, Weigh, Place, Barrier, Flush, Scrub, Vouch]
             }
-            // The node applies no more entries, so every request that needs one would wait without end. What it says
-            // about the entries that it has placed is still true.
+            // The node applies no more entries, so every request that needs one would wait without end, and it would
+            // never learn the outcome of a proposal. A full disk has no room for placed files and their rows. An old
+            // version stops placing with the rest, until a version that understands the next entry continues.
+            // `Vouch` stays allowed, since what the node has placed so far is still true.
             Self::NoSpace | Self::OldVersion => {
                 &[Propose, Weigh, Place, Commit, Write, Read, Barrier, Flush, Scrub]
             }
             // The reserve is only for sending the service's changes. Nothing is placed, so a `wait` for a new
             // entry could not succeed. A client's write would take from the reserve, for the log and for staging.
+            // `Propose` and `Flush` stay allowed, since the service's changes and cuts leave through them.
             Self::OnReserve => &[Place, Write, Barrier, Scrub],
             // Acting on a wrong agreed tree could damage this folder, or spread the error to the others. And a read
             // that needs a majority promises the cluster's tree, which this node does not have.
@@ -151,6 +154,8 @@ impl Halt {
             // time.
             Self::Scanning => &[Weigh, Scrub],
             // Files that only the folder's own mode protects would be open to every user of this host.
+            // `Vouch` stays allowed: the node vouches only for the entries before the first file that is not placed.
+            // The wait has a time limit, so clients wait instead of being refused.
             Self::FolderMode => &[Place],
             // An election usually ends this soon, so nothing is refused here, and changes queue up meanwhile.
             Self::NoLeader => &[Commit],

@@ -49,14 +49,20 @@ impl Engine {
     /// Takes in new mounts, and the saves through mounts of old versions.
     pub(super) fn mounts_pass(&mut self) -> Result<(), Fatal> {
         self.poll_mounts();
-        // A save goes to quarantine. During the start or the scan after a power outage, it would be judged there by a
-        // log or by rows that are not complete yet.
         // Nothing is lost by waiting: both lists keep their items until they are taken.
-        if self.is_live() && !self.is_recovering() {
+        // Until the start has applied the log (`is_live`), the list of old versions may lack an overwritten one, which
+        // would then not be fetched again.
+        if self.is_live()
+            // This is only defensive. After a power outage, the rows may be too old to tell a save from an old
+            // version, but the sweep of the quarantine waits for the scan by itself.
+            && !self.is_recovering()
+        {
             // Versions that were overwritten in an earlier run, which may have ended before it had fetched them again.
             for content in self.mounts.saves.take_unchecked() {
                 self.fetch_overwritten(content)?;
-                // With its note, a version that the history drops later for space would be fetched at the next start.
+                // The note that it was overwritten ends once the history has the version in any form: as a file, in a
+                // pack or as patches. Earlier, a restart would forget the repair. If the note stayed, a version that
+                // the history drops later for space would be fetched again at the next start.
                 if self.disk.history.has_version(content) {
                     self.mounts.saves.note_repaired(content);
                 }

@@ -67,7 +67,8 @@ impl Engine {
         let mut census = Census::new(self.disk.owners.rule, self.me);
         // In three cases `settle` has to see even the rows that equal their records:
         // - After a power outage, a file may be damaged although its row looks right.
-        // - Staging has contents that were kept in case an outage lost their files. They go when a file proves sound.
+        // - Staging has contents that were kept in case an outage lost their files (`has_doubts`). `settle` removes
+        //   each when it finds its file equal to the record, so skipping such rows would leave them there.
         // - The files that were in the folder before the node joined are still being *adopted*, that is, matched with
         //   the log. This case is only cautious: the matching concerns rows that have no base or differ anyway.
         // `outage` is set until the recovery is complete, and `suspects` are the files that it has yet to judge.

@@ -221,7 +221,7 @@ impl Engine {
         // Each round goes up one directory. The bound ends the loop even if rows form a cycle.
         for _ in 0..DEPTH_MAX {
             let Some(old) = self.row(id)? else { return Ok(()) };
-            // The removal of a name must be synced like a new name.
+            // The next checkpoint syncs the directory, or a power outage could bring the file back without its row.
             self.lifecycle.unsynced.insert(old.parent);
             // Databases in a service may wait for this row, or have a copy that needs its file. Those waits end, and
             // such a copy is given up, or the log would get a database without a file that it names.

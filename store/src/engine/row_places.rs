@@ -50,6 +50,7 @@ impl Engine {
     }
 
     /// The number of directories between the top of the folder and a row; 0 if the row has no path in the folder.
+    /// It only orders work on directories and their entries. Rows in quarantine get no order among themselves from it.
     pub(super) fn depth(&self, row: &Placed) -> Result<usize, Fatal> {
         let path = self.path_of_row(row.parent)?;
         Ok(path.map_or(0, |path| path.names().count()))

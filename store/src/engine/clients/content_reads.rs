@@ -181,6 +181,7 @@ impl ContentReads {
         self.open.retain(|open| open.range.content != content);
     }
 
+    /// Closes all versions. A full disk needs that when a snapshot is deleted, since an open file would keep its space.
     pub(in crate::engine) fn close_all(&mut self) {
         self.open.clear();
     }
@@ -190,7 +191,7 @@ impl ContentReads {
         self.open.retain(|open| now_ms.saturating_sub(open.used_ms) < OPEN_MS);
     }
 
-    /// Whether no more readers may wait.
+    /// Whether no more readers may wait. Each one keeps a file open or a fetch going, so their number is limited.
     pub(super) fn is_full(&self) -> bool {
         self.waiting.len() >= WAITING_MAX
     }

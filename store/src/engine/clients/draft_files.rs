@@ -190,6 +190,7 @@ impl Drafts {
         };
         draft.used_ms = now_ms;
         let rest = draft.size.saturating_sub(offset);
+        // The client chooses `length`, so the first limit bounds the memory. A read beyond the end (`rest`) would fail.
         let length =
             length.min(DRAFT_PIECE_BYTES_MAX).min(usize::try_from(rest).unwrap_or(usize::MAX));
         let mut data = vec![0; length];

@@ -127,6 +127,7 @@ impl Engine {
                     self.clients.drafts.share(draft, &source.file);
                 }
                 let written = self.clients.drafts.add_piece(&mut fill, &piece, self.clock.now_ms);
+                // The disk refused although it seemed to have room, perhaps for a quota. So the history has to shrink.
                 written.inspect_err(|_| self.disk.history.note_refusal(range.size))
             }
         };

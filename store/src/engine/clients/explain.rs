@@ -166,8 +166,9 @@ impl Engine {
             .chain(self.has_files_to_untrack().then_some(PendingItem::Untracking))
     }
 
-    /// The files that wait to be placed since an entry up to `index`. Those that are stuck for a reason come first, so
-    /// that a limit does not hide them behind those that only wait for their turn.
+    /// The files that wait to be placed since an entry up to `index`. Later ones are left out: in a busy folder, a wait
+    /// that included them might never end. Those that are stuck for a reason come first, so that a limit does not hide
+    /// them behind those that only wait for their turn.
     pub(in crate::engine) fn pending_files(
         &self,
         index: Index,

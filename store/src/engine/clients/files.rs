@@ -45,7 +45,7 @@ impl Engine {
     ) -> Result<(), Fatal> {
         match query {
             // Deleting a snapshot may be the way to free the disk, so it must not go through `read`, which a node with
-            // a full disk refuses.
+            // a full disk refuses. With space it does, so that a snapshot just made on another node is found.
             FileQuery::Past(PastQuery::ChangeSnapshots(SnapshotChange::Delete(name)))
                 if self.is_short_of_space() =>
             {
@@ -246,7 +246,7 @@ impl Engine {
     /// Why a transaction must not be proposed, as far as this node knows: it does not fit into an entry, touches an
     /// ignored path, which is not replicated, or makes an ignore file too long to take effect.
     fn refusal(&mut self, asked: &Transaction<FileContent>) -> Result<Option<Answer>, Fatal> {
-        // A transaction is all or nothing, so it cannot be divided among entries.
+        // A transaction is all or nothing, so it cannot be divided among entries. The frame is the rest of the change.
         if asked.bytes(FileContent::bytes) > CHANGE_BYTES_MAX - CHANGE_FRAME_BYTES {
             return Ok(Some(Answer::File(FileAnswer::Not(FileRefusal::TooMuch))));
         }
@@ -256,6 +256,8 @@ impl Engine {
             let is_directory = match step {
                 Step::MakeDirectory(_) => true,
                 Step::Put { content: FileContent::Here(new), .. } => new.body == Body::Directory,
+                // This looks at the tree before the transaction. If `from` is missing when the step is applied, the log
+                // refuses it. But a directory that an earlier step brings there is tested as a file.
                 Step::Rename(from, _) | Step::Attributes(from, _) => {
                     self.index.find(from)?.is_some_and(|found| found.is_directory())
                 }
@@ -295,9 +297,11 @@ impl Engine {
                     self.index.resolve(from)?.map_or(Ok(None), |id| self.index.record(id))?;
                 match record.map(|record| record.body) {
                     Some(Body::File { size, .. }) => size,
+                    // No file is there now. One that an earlier step brings there is not checked.
                     _ => 0,
                 }
             }
+            // These bring no bytes to that name.
             _ => 0,
         };
         Ok(size > IGNORE_BYTES_MAX)

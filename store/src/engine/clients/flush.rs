@@ -429,8 +429,9 @@ impl Engine {
             // `Reach::Entry` finds only a writer at or above the path. One further below must not fail the flush of a
             // path that this host may write.
             return Ok(match self.writers.fence_at(below, Reach::Entry) {
-                // Only another host may write at this path, so what the client wrote there is not replicated. A flush
-                // of the whole folder is exempt: it fails only after a change was really undone.
+                // Only another host may write at this path, so what the client wrote there is not replicated.
+                // The root is exempt: if the whole folder has a writer, every plain `flush` and `sync` on the other
+                // hosts would fail, even with nothing written. It fails only after a change was really set aside.
                 Some(fence) if !below.is_root() => Answer::Fenced(fence.clone()),
                 _ => Answer::Flushed(index),
             });

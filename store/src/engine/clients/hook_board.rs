@@ -122,6 +122,7 @@ impl HookBoard {
         let is_lasting =
             self.hooks.remove(name).map_or(may_be_listed, |hook| !hook.status.is_transient);
         self.is_unsaved |= is_lasting;
+        // The removals are kept in memory and stored. Without the limit they could grow while there is no majority.
         if is_lasting && self.removed.len() < REMOVED_MAX {
             self.removed.insert(name.to_owned());
         }

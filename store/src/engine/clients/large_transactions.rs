@@ -218,8 +218,7 @@ impl Engine {
     }
 
     /// Notes that a node cannot take a content. The transaction is refused if the other nodes are no majority: it has
-    /// no timeout while there is a leader, so it would wait for as long as their disks are full or failing. `why` only
-    /// gives the words. Every refusal counts and is never taken back, even that of a node that is merely busy. Nothing
+    /// no timeout while there is a leader, so it would wait for as long as their disks are full or failing. Nothing
     /// was proposed yet, so the client can safely send the transaction again.
     pub(in crate::engine) fn part_is_refused(
         &mut self,
@@ -233,7 +232,8 @@ impl Engine {
         // a queued write.
         let Some(ahead) = self.clients.drafts.ahead.iter_mut().find(of) else { return };
         // Refusals add up over all contents of the transaction, because one and the same majority must hold them all
-        // (see `joins`).
+        // (see `joins`). None is taken back, and `why` only gives the words. For a node that is merely busy, that is
+        // stricter than necessary: it might have taken the content later.
         ahead.refused.insert(peer);
         if !quorum.satisfied(|node| !ahead.refused.contains(&node)) {
             let words = format!(

@@ -46,6 +46,7 @@ impl LockClocks {
         let former = std::mem::take(&mut self.starting);
         let clock = |(token, Lock { renewed, ttl_ms, .. }): (Index, &Lock)| {
             // A clock that is already waiting for this renewal is kept, since it may have been prolonged.
+            // One for an earlier renewal is not: the log would ignore its expiry.
             let noted = former.get(&token).filter(|(since, _)| since == renewed);
             (token, noted.copied().unwrap_or((*renewed, *ttl_ms)))
         };

@@ -124,12 +124,14 @@ pub(super) struct Clients {
 impl Clients {
     pub(super) fn new(incarnation: Incarnation) -> Self {
         Self {
+            // The reads are numbered from the incarnation, so that no late answer to a former run is taken for theirs.
             reads: ReadQueue::of(incarnation),
             barriers: Barriers::default(),
             content_reads: ContentReads::default(),
             drafts: Drafts::default(),
             changes: RecentChanges::default(),
             hooks: HookBoard::default(),
+            // The first report may be proposed from time 0, that is, at once.
             roster_report: RosterReport::Allowed(0),
             mirrors: MirrorBoard::default(),
             mirror_follower: None,

@@ -120,7 +120,8 @@ impl Engine {
             FileQuery::Draft { from, announced_bytes } => {
                 self.begin_draft(request, from, announced_bytes)?;
             }
-            // It may name old versions, whose bytes have to be gathered first.
+            // Only a transaction that names old versions, or needs a newer level of the cluster, gets here. A stale
+            // node would refuse it falsely. The bytes of the old versions are gathered before it is proposed.
             FileQuery::Transact(asked) => self.bring_back(request, asked)?,
             // Only a request for a lock that seemed taken gets here. Without the read, it could be refused for a lock
             // that was released through another node.

@@ -64,6 +64,7 @@ impl PathChange {
             mtime: after.attributes.mtime,
             author: after.author,
         });
+        // A change that ends at the path where it began is no rename, and must not be reported as one.
         let from = from.clone().filter(|from| *from != path);
         Some(Self { index, path, from, there, by })
     }
@@ -181,6 +182,7 @@ impl RecentChanges {
 
     /// The first entry after `after` that changed something at or below a path, if that is known.
     pub(super) fn next_change(&self, below: &RelPath, after: Index) -> Option<Index> {
+        // The first change may be among the forgotten ones, and a later one would pass for it.
         if after < self.floor {
             return None;
         }

@@ -78,10 +78,12 @@ impl Engine {
                 "{name} is offline or does not answer, and only {name} can release or undo its held changes. \
                  Nothing was changed. Try again when it is back"
             ))),
+            // Only a decision is refused here. Listing came later, so such a holder fails the check of the level above.
             Some(status) if !status.accepts_decisions => Err(Answer::Blocked(format!(
                 "{name} runs an older version of Pickbox, which does not accept decisions from other hosts. Nothing \
                  was changed. Run this command on {name}"
             ))),
+            // Each request stays in memory until its answer or its timeout. This only bounds that memory.
             Some(_) if self.clients.barriers.decisions.len() >= SENT_MAX => Err(Answer::Busy),
             Some(_) => Ok((holder, question)),
         }

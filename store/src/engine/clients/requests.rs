@@ -87,9 +87,9 @@ impl Engine {
             Query::Why(path) => self.why(request, &path)?,
             Query::SetHook(status) => (request.reply)(self.set_hook(*status)),
             Query::ClearHook(name) => (request.reply)(self.clear_hook(&name)),
-            // There is no board of alerts while some members could not read such an entry, or while no host has a hook
-            // that reports alerts. The next arm then tells the client so. It answers from what this node has applied,
-            // without a majority.
+            // The *board* lets the hosts send each alert only once. There is none while some members could not read
+            // such an entry. Nor is there one while no host has a hook that reports alerts, which only saves entries
+            // that no hook would use. The next arm then tells the client so, from what this node has applied.
             Query::ChangeAlerts(change) if self.index.alert_board().is_some() => {
                 self.take_write(ApiWrite::new(request, Op::Alerts(change)));
             }

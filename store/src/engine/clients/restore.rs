@@ -55,6 +55,7 @@ impl Engine {
         let count = asked.contents().filter(|source| source.is_restored()).count();
         let mut contents = Vec::new();
         let mut refusal = None;
+        // This only limits the size of one request. Whether it fits into an entry is checked in `transact_with`.
         if count > VERSIONS_BACK_MAX {
             refusal = Some(FileRefusal::TooMuch);
         }
@@ -99,9 +100,10 @@ impl Engine {
     /// Why a transaction is refused before any of its contents is looked at.
     fn restore_refusal(&self, asked: &Transaction) -> Option<Answer> {
         // An entry that a member's version cannot read would stop that member. The level of a transaction is that of
-        // its kinds of steps. `Source::Past`, a file with exactly the given attributes, needs `Level::RULES` although
-        // it comes in a plain `Put`; hence the second test and the `max`.
+        // its kinds of steps.
         let needs_level = asked.level() >= Level::RULES
+            // `Source::Past` comes in a plain `Put`, but promises exactly the given attributes. That takes the step of
+            // `Level::RULES`, hence the `max` below: `rights_of` cannot remove an owner, and skips directories.
             || asked.contents().any(|source| matches!(source, Source::Past(_)));
         if needs_level && self.index.level() < asked.level().max(Level::RULES) {
             let why =
@@ -347,7 +349,7 @@ impl Engine {
                 && is_other(&record.attributes, attributes)
             {
                 let attributes = attributes.clone();
-                // The time stays as the write of the bytes has left it.
+                // The write of the bytes deals with the time. If it is refused, the file's time must not change.
                 let keep = Keep::MTIME;
                 ops.push(Op::Attributes { id: found.id, attributes, keep });
             }

@@ -158,7 +158,8 @@ impl Engine {
         Ok(FolderProgress {
             placed: self.placed_index(),
             blocked: blocked.into_iter().filter_map(|id| Some((self.lacks_since(id)?, id))).min(),
-            // While the content of an ignore file is missing, the paths that it may ignore are left alone.
+            // While the content of an ignore file is missing, the paths that it may ignore are left alone. Their files
+            // may be stale without being listed as unplaced.
             can_vouch: self.may(Activity::Vouch) && !self.misses_rules() && !has_unknown_files,
             is_halted: !self.may(Activity::Barrier),
         })

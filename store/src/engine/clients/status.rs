@@ -277,9 +277,9 @@ impl Engine {
     /// The alarm of a node that has not applied its own admission yet. It knows nothing of the hooks and services of
     /// the host that it replaces, so it would wrongly seem to lack nothing.
     fn joining_alarm(&self) -> Option<String> {
-        // Any of these shows that the node is admitted, and ends the alarm. A live node has applied the log up to the
-        // first entry of this run. A founder needs no admission. For others, the entry that gave out their id has
-        // raised `next_id` above it.
+        // A founder needs no admission, so it gets no alarm even before it has applied any entry. For others, the entry
+        // that gave out their id has raised `next_id` above it. `is_live` is only defensive: a live node has applied
+        // the log up to the first entry of this run, which follows its admission.
         let is_admitted =
             self.is_live() || self.me == Members::FOUNDER || self.index.members().next_id > self.me;
         (!is_admitted).then(|| {

@@ -46,7 +46,8 @@ impl Engine {
         }
         let mut version = self.clients.content_reads.take(range, self.clock.now_ms);
         let read = match self.read_here(&mut version, range)? {
-            // The content is one piece and no file is open for it, so nothing is worth keeping for a next request.
+            // The content is one piece, so this reader is done, and no check is worth keeping. An open `source` is kept
+            // all the same: a fetched file has left staging, and other readers would have to fetch it again.
             Checked::Right(data) if range.size <= CAT_PIECE_BYTES && version.source.is_none() => {
                 return Ok(VersionRead::Piece(data));
             }
@@ -171,6 +172,7 @@ impl Engine {
     /// The file of `id` in the user's folder, if it should have that content.
     fn live_file(&self, id: FileId, range: ContentRange) -> Result<Option<VersionFile>, Fatal> {
         let Some(local) = self.row_of(id)? else { return Ok(None) };
+        // With another content, the file would be read whole only to fail its proof, and be checked for corruption.
         let Some(row) = self.row(local)?.filter(|row| row.content() == Some(range.content)) else {
             return Ok(None);
         };
@@ -272,7 +274,8 @@ impl Engine {
         };
         let reads = &self.clients.content_reads;
         // If no reader or draft lacks an open file for the content, the fetch was for placing or a repair, which go on
-        // waiting for it. Otherwise all who wait for the content are refused together, even one that has a file open.
+        // waiting for it. Otherwise all who wait for the content are refused. Readers share their open file, so one can
+        // have a file while another lacks it only if they name different sizes. That case is not told apart.
         let lacks =
             |range: ContentRange| range.content == content && reads.file_of(range).is_none();
         if !reads.ranges().chain(self.clients.drafts.ranges()).any(lacks) {

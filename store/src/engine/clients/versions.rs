@@ -223,9 +223,11 @@ impl Engine {
     }
 
     /// What the exact past has at a path, if it reaches back to that index. For an entry that is pruned or not applied
-    /// yet, its rows would give a wrong version. `check_exact` alone accepts the newest entry even if the cluster
-    /// records no exact past. In such a cluster only the history and the records answer.
+    /// yet, its rows would give a wrong version.
     fn exact_entry(&self, path: &RelPath, index: Index) -> Result<Option<StateAt>, Fatal> {
+        // In a cluster that records no exact past, `check_exact` still accepts the newest entry, and `entry_at` would
+        // rightly give the present record. So the test of `past` prevents no harm. It only keeps such a cluster
+        // answering from the history and the records, as older versions do.
         let is_exact = self.index.past().is_some() && self.index.check_exact(index).is_ok();
         Ok(if is_exact { self.index.entry_at(path, index)? } else { None })
     }

@@ -27,6 +27,7 @@ impl Engine {
         let Query::Wait { scope, below, timeout_ms, .. } = request.query.clone() else {
             return Ok(());
         };
+        // Each pass checks every wait, so without a limit clients could slow the engine down.
         if self.clients.barriers.waits.of_clients.len() >= WAITS_MAX {
             (request.reply)(Answer::Busy);
             return Ok(());

@@ -123,6 +123,7 @@ impl Engine {
             return Ok(None);
         }
         let rows = self.index.newest_history(&HistoryFilter::Path(path), 1)?;
+        // A version that ended in another way would name a deletion that nobody made.
         let last = rows.first().filter(|row| row.reason == Ended::Deleted);
         Ok(last.map(|row| Deleted {
             index: row.key.index.get(),
@@ -219,6 +220,8 @@ impl Engine {
         }
         let Some(local) = row else { return Ok(false) };
         let Some(row) = self.row(local)? else { return Ok(false) };
+        // Equal bytes are not enough. A user may have renamed an equal file over this one, and the report would call
+        // the path agreed while that rename is unsent.
         let base = row.base.is_some_and(|base| base.id == *id);
         let seen = row.seen.is_some_and(|seen| {
             // The size and time of a directory change with its entries, so only its inode counts.

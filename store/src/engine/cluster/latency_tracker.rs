@@ -10,7 +10,8 @@ use pickbox_types::node_status::{ReplicationLatency, SPREAD_MS};
 
 use crate::placed::LocalId;
 
-/// The number of the questions about the followed edit. Those of clients' waits begin at 1.
+/// The id that each question about the followed edit carries, so that its answer comes here and not to a waiting
+/// client. The ids of clients' waits begin at 1.
 pub(super) const FOLLOWS: u64 = 0;
 /// Edits are followed for so long after a request for the cluster's status.
 const LOOKED_MS: u64 = 60_000;

@@ -145,8 +145,8 @@ pub enum PeerResponse {
 
 impl PeerResponse {
     /// This response with its texts cut to their bounds, so that it fits into a message and a peer cannot fill this
-    /// node's memory. The lists of `Lacks` and `HeldFiles` are limited where they are made, and cutting them here would
-    /// change their meaning.
+    /// node's memory. The lists of `Lacks` and `HeldFiles` are limited where they are made. Cut here, `Lacks` would say
+    /// that the peer has the omitted contents, and the last page of a hold would hide files from the admin.
     pub(super) fn bounded(mut self) -> Self {
         match &mut self {
             Self::Waits { why } | Self::Blocked { why } | Self::NoHold { why } => cut(why),

@@ -96,7 +96,8 @@ impl PeerStatusCache {
         }
     }
 
-    /// Whether clients wait and all answers have come, or are late.
+    /// Whether clients wait and all answers have come, or are late. Without waiting clients, each pass would build a
+    /// status for nobody. Without the time limit, a dead node would keep them all waiting.
     pub(super) fn is_complete(&self, now_ms: u64) -> bool {
         let mut asked = self.known.values().filter_map(|known| known.asked_ms);
         !self.waiting.is_empty()
@@ -119,6 +120,7 @@ impl PeerStatusCache {
 
     /// The status of a node, if it answered the last request.
     /// With an open request, or after the node was unreachable, the last one may be of a former run and release.
+    /// The caller judges by it which messages the node understands, and one that it does not would end in a timeout.
     pub(in crate::engine) fn current(&self, id: NodeId) -> Option<&NodeStatus> {
         let known = self
             .known

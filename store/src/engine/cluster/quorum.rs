@@ -73,6 +73,8 @@ impl Engine {
         // Transactions whose large contents are still being sent have a time limit of their own.
         self.large_transactions_tick();
         let lost_for_ms = self.cluster.quorum.lost_for_ms(self.clock.now_ms);
+        // `lost_for_ms` keeps growing under a new leader. `awaits_quorum` is false then, or the writes of a healthy
+        // cluster would be answered as unknown.
         if !self.awaits_quorum() || lost_for_ms < UNKNOWN_AFTER_MS {
             return;
         }

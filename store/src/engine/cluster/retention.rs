@@ -21,8 +21,8 @@ impl Engine {
     /// If this node leads and the time has come, finds the versions that were displaced too long before `wall_ms`, and
     /// those that make a list too long. Before [`Level::RULES`], these are the oldest.
     pub(in crate::engine) fn retention_tick(&mut self, wall_ms: u64) -> Result<(), Fatal> {
-        // One node suffices to propose, and it has to have applied the log.
-        // Until the start has replayed it (`is_live`), rows would be chosen from an outdated list.
+        // One node suffices to propose. Until the start has replayed the log (`is_live`), rows would be chosen from an
+        // outdated list. `next_ms` saves reading the index at every tick, and spaces the proposals.
         if !self.cluster.quorum.leads
             || !self.is_live()
             || self.clock.now_ms < self.cluster.retention.next_ms
@@ -45,10 +45,11 @@ impl Engine {
         let rows_max = rows_max(total.filter(|total| *total > 0));
         #[cfg(test)]
         let rows_max = self.cluster.retention.told_rows_max.unwrap_or(rows_max);
-        // Scheduled snapshots, and the record of changes that makes up the exact past, are the leader's upkeep too.
-        // Without a trusted clock, the time 0 leaves only their limit of rows. `prune_changes` is true if it proposed a
-        // removal; more may be left, so the next check comes soon.
+        // Scheduled snapshots need no trusted clock, since they expire by count and not by age. A jump of the clock
+        // adds one of each kind, which pushes out only the oldest.
         self.take_due_snapshots(wall_ms);
+        // The record of changes that makes up the exact past is pruned too. Without a trusted clock, the time 0 leaves
+        // only its limit of rows. If a removal was proposed, more may be left, so the next check comes soon.
         if self.prune_changes(if is_trusted { old } else { 0 }, rows_max)? {
             self.cluster.retention.next_ms = self.clock.now_ms + PRUNE_MORE_MS;
         }
@@ -66,6 +67,7 @@ impl Engine {
             Some(last) => self.index.displaced_ms(last)?.map(|ms| ms + 1),
             None => None,
         };
+        // The later time removes more rows, and so satisfies both limits.
         let before_ms = by_age.then_some(old).max(by_count);
         // That entry will be full, so more old rows may be left.
         if let Some(before_ms) = before_ms
@@ -97,6 +99,7 @@ impl Engine {
                 |row| row.is_in_cut(self.index.snapshots().cuts(), self.index.services()),
             );
         } else {
+            // The list is short enough. A reading that was broken off would be outdated when it is too long again.
             *thinning = RowThinning::default();
             return Ok(());
         }

@@ -28,7 +28,7 @@ pub(in crate::engine) struct RowThinning {
     /// this node's clock, which may be wrong. The young versions of a mass deletion or overwrite are kept before
     /// others.
     newest_ms: Option<u64>,
-    /// The rows that are still to be removed, the first at the end.
+    /// The rows that are still to be removed. The least valuable ones are at the end, and go first.
     chosen: Vec<HistoryKey>,
 }
 
@@ -67,11 +67,12 @@ impl RowThinning {
                 self.versions.push(version(row));
             }
         }
-        // A full page: more may follow.
+        // More may follow a full page. The room can only be shared when all rows are known.
         if page.len() == PAGE_ROWS {
             return;
         }
         let Self { mut keys, mut versions, directories, spared, .. } = std::mem::take(self);
+        // `to_remove` needs the oldest first, or it would take the oldest version of a file for its newest.
         keys.reverse();
         versions.reverse();
         let removed = to_remove(
@@ -86,7 +87,7 @@ impl RowThinning {
         !self.chosen.is_empty()
     }
 
-    /// The rows for one entry.
+    /// The rows for one entry. Their number is limited because each engine does nothing else while it removes them.
     pub(super) fn take_chosen(&mut self) -> Vec<HistoryKey> {
         self.chosen.split_off(self.chosen.len().saturating_sub(PRUNE_ROWS_MAX))
     }

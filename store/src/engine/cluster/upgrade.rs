@@ -46,11 +46,12 @@ impl Engine {
         }
         let Rules { level, newest } = self.rules();
         // The level is reached, or the cluster is no longer new and an admin has to decide, or this node is not the
-        // founder. `is_founding` only says that the state directory has a mark. That is removed, or the next start
-        // would try again. The mark has `newest` in its name, so that a later release does not take a leftover one for
-        // its own: it would raise the level unasked, and close the way back.
+        // founder. `is_founding` only says that the state directory has a mark, which is written when a cluster is
+        // created. On a node that has joined one it is a leftover, and must not upgrade that cluster unasked.
         if newest <= level || self.clock.now_ms >= FOUNDING_MS || self.me != Members::FOUNDER {
             self.cluster.upgrade.is_founding = false;
+            // Otherwise the next start would try again. The mark has `newest` in its name, so that a later release does
+            // not take a leftover one for its own: it would raise the level unasked, and close the way back.
             return Ok(founding_mark::remove(&self.disk.state, newest)?);
         }
         // Without a leader nothing can be committed. This runs in every pass, so the interval keeps requests from
@@ -75,9 +76,10 @@ impl Engine {
     /// levels, and should begin with an empty folder.
     pub(in crate::engine) fn awaits_first_level(&self) -> bool {
         let Rules { level, newest } = self.rules();
-        // Other members may never answer, so that wait is limited. A lone founder depends on nobody.
+        // Without `is_founding`, or at the newest level, no rise is coming, and the files would wait for nothing.
         let awaits_members = self.cluster.upgrade.is_founding
             && level < newest
+            // Other members may never answer. A lone founder depends on nobody, so its wait needs no such limit.
             && self.clock.now_ms < FIRST_LEVEL_MS;
         awaits_members || self.level_to_come().is_some()
     }

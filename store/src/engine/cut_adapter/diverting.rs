@@ -233,7 +233,8 @@ impl Engine {
         row: &Placed,
     ) -> Result<bool, Fatal> {
         // The first test only saves work. An ignore file is sent singly, and a cut leaves it out, so a diverted one
-        // would never be sent. A row in flight still needs the outcome of its proposal.
+        // would never be sent. A row in flight still needs the outcome of its proposal, which sets its base. Diverting
+        // would end its flight and might drop the row. It is compared again, and diverted, once that outcome is known.
         if !self.cuts.are_on() || is_ignore_file(&row.name) || self.pending.is_in_flight(id) {
             return Ok(false);
         }
@@ -377,7 +378,8 @@ impl Engine {
                     // is not from the disk, and has to be placed.
                     self.mark_uneven(path.clone());
                 } else {
-                    // A client has written it. The mark lets the next cut correct the log if it cannot be placed.
+                    // A client has written it, or this disk has sent it singly after cuts began, as an ignore file. The
+                    // mark lets the next cut correct the log if it cannot be placed.
                     self.cuts.to_place.insert(touch.id, self.clock.now_ms);
                     self.mark_for_cut(path.clone(), Suspicion::Unknown);
                 }

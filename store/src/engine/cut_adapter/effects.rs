@@ -168,10 +168,11 @@ impl Engine {
     /// row does not say so. Without it as the base, the file would conflict with its own former version.
     fn take_as_edit_of_log(&mut self, path: &RelPath) -> Result<(), Fatal> {
         let mut seen = self.rows().at_path(path)?.and_then(|(_, row)| row.seen);
-        // A row that has seen the file keeps what it saw. Sockets, devices and the like (`Special`) are never
-        // replicated, and get no row.
+        // A row that has seen the file keeps what it saw.
         if seen.is_none()
+            // Unless a file is found, `seen` stays `None`, and the log's file counts as deleted here.
             && let Found::Present(stat) = self.disk.folder.look(path)
+            // Sockets, devices and the like are never replicated, so they count as no file.
             && stat.kind != Kind::Special
         {
             // The file has no row yet. With a wrong change time, the walk finds it changed and reads its attributes.
@@ -210,6 +211,8 @@ impl Engine {
         // up under another name. `forget_local` leaves that timer running.
         self.forget_local(id);
         self.pending.end_missing(id);
+        // A hold or an approval was about a change from the former base. Kept, it would hold the row's next change, or
+        // let it pass the check for mass deletions.
         let row = Placed { parent, name, seen, base, hold: None };
         // If this is a directory with ignore files in or below it, their rules have to apply at its new path.
         self.rules_moved(&row);

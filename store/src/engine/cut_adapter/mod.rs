@@ -114,6 +114,7 @@ impl Engine {
                 .filter_map(|rule| rule.pattern.path());
             let carried = self.cuts.unskipped(directory).cloned();
             let mut paths = named.chain(carried).chain([(*directory).clone()]);
+            // A rule may name a path outside this directory. These cuts do not override it there.
             paths.any(|path| path.is_within(directory) && is_skipped(&path))
         };
         let directory = self.cuts.directories().find(is_overridden)?;

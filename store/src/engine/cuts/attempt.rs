@@ -205,9 +205,12 @@ impl Step<'_> {
             .rows()
             .resolve(&parent)?
             .map_or(Ok(None), |id| self.view.rows().file_of(id))?;
+        // The parent's row must stand for the very directory that the log has at that path, since another one may have
+        // other permissions. Without `is_some`, a parent that neither has would pass, as `None` equals `None`.
         let is_parent_logged = file.is_some() && file == self.view.index().resolve(&parent)?;
         // Without the second test, the cut that deletes the service's directory could wait for a parent that is gone
-        // too.
+        // too. A failed look lets the attempt begin as well. Its survey ends it if the paths still cannot be read, but
+        // does not repeat this test if they can.
         Ok(!is_parent_logged && self.view.folder().look(directory).surely_exists())
     }
 

@@ -59,6 +59,7 @@ impl Step<'_> {
         let mut rows = Vec::new();
         for id in ids {
             if let Some(path) = self.view.rows().path(id)?
+                // A name outside the directory is not part of this service's cuts.
                 && path.is_within(directory)
             {
                 rows.push((id, path));
@@ -148,6 +149,7 @@ impl Step<'_> {
         let Some(attempt) = &service.attempt else { return Ok(()) };
         let stat = &secured.stat;
         let row = self.view.rows().at_path(path)?.map(|(_, row)| row);
+        // Only under the same times do other bytes prove a late write. With new times they are an ordinary one.
         let content_under_same_times = row
             .filter(|row| row.seen.as_ref().is_some_and(|seen| seen.stat.same_to_ctime(stat)))
             .and_then(|row| row.content());

@@ -99,10 +99,14 @@ impl DraftEntry {
     /// its bytes from before the pause, beside those of other files from the pause.
     pub(super) fn is_in_doubt(&self) -> bool {
         match &self.bytes {
+            // There is no early copy that could be outdated, and a change would bring a mark.
             DraftBytes::Known => false,
+            // It has no good copy yet, and the pause is the last chance to make one.
             DraftBytes::Wanted(_) => true,
             DraftBytes::Secured(secured) => {
                 // Not even its times would show a write, as when it was written within the clock tick of the copy.
+                // `Unsynced` is no reason for doubt. A program that writes later either has the file open in the pause
+                // or has left a mark. In both cases the pause surveys the file anyway.
                 let may_hide_write = secured.trust == Trust::Nothing;
                 // An SQLite database is complete only with the journal or write-ahead log that it has in the pause.
                 let needs_side_file = secured.database.is_some();

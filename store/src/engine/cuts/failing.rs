@@ -68,6 +68,7 @@ impl Step<'_> {
     fn sole_database(&self, service: &ServiceCuts) -> Result<Option<RelPath>, Fatal> {
         let changed =
             service.draft.present().filter(|(_, entry)| entry.seen.stat.kind == Kind::File);
+        // A file with only new attributes has the same bytes at both moments, and must not count as overwritten.
         let changed: Vec<_> = changed.filter(|(_, entry)| entry.has_new_bytes()).collect();
         // Only a database is kept in order with the files beside it. Other files, sent singly, would mix moments.
         let Some((database, _)) = changed.iter().find(|(path, _)| self.is_sqlite_file(path)) else {
@@ -76,7 +77,8 @@ impl Step<'_> {
         for (path, _) in changed.iter().filter(|(path, _)| path != database) {
             // The database could arrive together with the wrong version of this file.
             let is_overwritten = content_of(self.view.index().record_at(path)?.as_ref()).is_some();
-            // Two databases would be copied at different moments.
+            // Two databases would be copied at different moments. A new one that cannot be read passes here, but
+            // `overwritten_beside` ends the fallback for it before it is sent.
             if is_overwritten || self.is_sqlite_file(path) {
                 return Ok(None);
             }
@@ -112,7 +114,8 @@ impl Step<'_> {
         }
         for path in paths.into_iter().filter(|path| path != database) {
             // A lock file is open all the time, but stays empty, so it has no writes to lose, and must not cost the
-            // service its fallback. A file that cannot be examined counts as not empty.
+            // service its fallback. A file that cannot be examined counts as not empty: it may have writes, and a
+            // standby would get the database without them.
             let is_empty = self.view.folder().look(&path).is_surely(|stat| stat.size == 0);
             if !is_empty && content_of(self.view.index().record_at(&path)?.as_ref()).is_some() {
                 return Ok(Some(path));
@@ -197,11 +200,13 @@ impl Step<'_> {
     pub(super) fn report_stale_cut(&mut self, service: &mut ServiceCuts) {
         let now_ms = self.now_ms;
         let Some(record) = self.view.index().services().at(&service.directory) else { return };
+        // The log's last turn has no cuts. `stale_turn` would never show the report, so it would be repeated for ever.
         let Some(turn) = record.cut_turn() else { return };
         if now_ms < service.report_ms {
             return;
         }
-        // The report would enter this host among those that can run the service, although it is not one of them.
+        // `hosts` are those that have the service, and the report would add this one. A host that was removed from the
+        // service would then pass for a standby again. So a writer that is not listed reports no stale cut.
         if !record.hosts.contains_key(&turn.node) {
             return;
         }

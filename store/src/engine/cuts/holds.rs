@@ -228,8 +228,8 @@ impl Step<'_> {
                 _ => None,
             };
             if let Some((path, source)) = arrived {
-                // A file that overwrites another is no new one, so it does not simply offset a deletion in its
-                // directory.
+                // A file that overwrites another fills no gap. Otherwise edits of the remaining files would excuse the
+                // deletions in their directory.
                 let overwrites = self.former_file(origins.of(path))?.is_some();
                 arrivals.insert(path, Arrival { path: path.clone(), source, overwrites });
             }
@@ -244,6 +244,9 @@ impl Step<'_> {
     fn left_directories(&self, draft: &CutDraft) -> Result<Vec<RelPath>, Fatal> {
         let mut left = Vec::new();
         for (path, entry) in &draft.entries {
+            // A directory that keeps its inode (not `is_new`) was not replaced: any new file in its tree would excuse a
+            // deletion there. If a file or symlink has taken the path, no successor can be below it. And if the log has
+            // no directory there, none has left.
             if entry
                 .as_ref()
                 .is_none_or(|entry| entry.is_new && entry.seen.stat.kind == Kind::Directory)

@@ -139,10 +139,13 @@ impl Step<'_> {
         if let Some(Seen { stat, .. }) = &row.seen
             && service.habits.names_of(stat.ino).next().is_none()
         {
-            // The draft has this inode at no path, so it need not be reread for late writes any more.
+            // The draft has this inode at no path, so it need not be reread for late writes any more. A file that was
+            // only renamed, or has another link, keeps its doubt. A late write changes no time, so no cut would find it
+            // otherwise.
             service.doubts.forget(stat.ino);
         }
-        // The path is gone, or a directory has become a file. Any other row is simply overwritten later.
+        // The path is gone, or a directory has become a file. Either way the rows below it would stand for files that
+        // the cut has deleted. Any other row is simply overwritten later.
         if entry
             .is_none_or(|entry| row.is_seen_directory() && entry.seen.stat.kind != Kind::Directory)
         {

@@ -63,7 +63,7 @@ impl Step<'_> {
         }
         // A row of the copied database may name the deleted file, whether that was the surveyed one or a later one of
         // its name. Its bytes are gone, so the attempt fails. An ignored file would not have been in the cut anyway.
-        // The deleted name is matched as that of a file (`false`).
+        // The watcher sets `was_deleted` only for files, so the rules for directories do not apply (`false`).
         if mark.was_deleted && !self.is_ignored_in_cut(draft, path, false)? {
             return Err(Interruption::File(path.clone(), Obstacle::Changed));
         }
@@ -71,11 +71,11 @@ impl Step<'_> {
             // It is ignored, or was renamed. Then its new name has a mark of its own, and the draft keeps the old one
             // too, so that a row finds the file under either.
             (_, Found::Absent) => Ok(false),
-            // It looks as the first survey found it. But if an outside process had it open then, its times prove
-            // nothing. Nor do those of a directory whose whole tree is marked (`is_tree`): a late file can be deep
-            // below.
+            // It looks as the first survey found it. That proves nothing if the whole tree of a directory is marked
+            // (`is_tree`), since a late file can be deep below.
             (Some(known), Found::Present(now)) if known.same_to_ctime(&now) && !mark.is_tree => {
                 let secured = draft.entries.get(path).and_then(|entry| entry.as_ref()?.secured());
+                // An outside process that had it open may have finished it since, without changing its times.
                 Ok(secured.is_some_and(|secured| secured.has_other_writer))
             }
             // It is new or changed, or the look has failed. The survey then looks itself, and fails if it cannot.

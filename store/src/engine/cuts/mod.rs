@@ -173,7 +173,8 @@ impl Cuts {
         self.services.values().find_map(|service| service.doubts.mode_of(ino))
     }
 
-    /// What a flush of a path waits for, if that is a cut.
+    /// What a flush of a path waits for, if that is a cut. A directory is *urgent* while a flush waits for its cut. Any
+    /// other one delays no flush, and must not be named as the cause.
     pub(super) fn flush_delay(&self, below: &RelPath) -> Option<String> {
         let path = &self
             .directories
@@ -189,8 +190,8 @@ impl Cuts {
         self.services.get(directory).and_then(|service| service.draft.since_ms).or(marked)
     }
 
-    /// How the cuts of a service are getting on. Cuts that keep failing can be turned off for a while, in favour of
-    /// single files. Then only that trouble is reported.
+    /// How the cuts of a service are getting on. A turn without cuts has no such status, unless it has a trouble: cuts
+    /// that keep failing can be turned off for a while, in favour of single files, and the failure must stay visible.
     pub(super) fn status(&self, directory: &RelPath, now_ms: u64) -> Option<CutStatus> {
         let status = self.services.get(directory)?.status(now_ms);
         (self.directories.contains_key(directory) || status.trouble.is_some()).then_some(status)
@@ -250,7 +251,8 @@ impl Cuts {
         }
     }
 
-    /// Marks a path at which the rows do not match the log, and remembers it in case cuts end before one has covered it.
+    /// Marks a path at which the rows do not match the log, and remembers it as *uneven*. If cuts end before one has
+    /// covered it, it is compared then. No event would bring it up again, so the difference would stay for good.
     pub(super) fn mark_uneven(&mut self, path: RelPath, now_ms: u64) {
         if let Some(directory) = self.directory_of(&path) {
             directory.uneven.insert(path.clone());
@@ -292,8 +294,9 @@ impl Cuts {
 
     /// When [`CutEvent::Pass`] is due without another event.
     pub(super) fn deadline(&self, now_ms: u64) -> Option<u64> {
-        // These wait for things that bring no event of their own, such as a checkpoint, a timeout or the interval
-        // between cuts. Without a tick they would stand still on an idle node.
+        // A switch between cuts and single files waits for a time or a checkpoint, an attempt for its timeouts, and
+        // changes for the interval between cuts. None brings an event, so without a tick they would stand still on an
+        // idle node.
         let is_busy = |service: &ServiceCuts| {
             service.switch.is_under_way()
                 || service.attempt.is_some()

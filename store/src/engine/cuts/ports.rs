@@ -36,9 +36,10 @@ pub(in crate::engine) enum CutEvent<'a> {
     Marked(u64),
     /// The content worker has news, perhaps that a majority holds a file of a cut, or that the file has changed.
     Content(&'a ContentEvent),
-    /// Single files are about to be proposed. A service whose cuts kept failing may send those for a while, if it
-    /// overwrites only one SQLite database. This is the last moment to withhold them if that time is over or it has
-    /// overwritten another file, since they would give the log a mixture of moments.
+    /// Single files are about to be proposed. A service whose cuts kept failing may send those for a while, as long as
+    /// the only file that it overwrites is one SQLite database, which is sent as a consistent copy. Once that time is
+    /// over or it overwrites another file, its files are withheld here. Otherwise the database could arrive with a
+    /// version of that file from another moment.
     BeforeFiles,
     /// A part of a cut is about to be proposed. Cuts with a file that has changed or is unreadable are given up first.
     BeforePart,

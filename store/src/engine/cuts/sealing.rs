@@ -143,10 +143,12 @@ impl Step<'_> {
     ) -> Result<(), Fatal> {
         self.weigh_cut(&mut cut, &service.draft)?;
         // A power outage may have damaged what the service had not synced. So the first cut after it asks the history
-        // to keep the one before, the last that is known to be whole. A later cut of this turn (`count` is above 0)
-        // would keep one that may have the damage. A companion would keep or pin the former cut already.
+        // to keep the one before, the last that is known to be whole. A *companion* is such a request, and travels in
+        // the cut's own entry.
         if self.view.meets(Condition::AfterOutage)
+            // A later cut of this turn would keep one that may have the damage.
             && service.pace.status().count == 0
+            // This only saves an operation: any companion that `weigh_cut` has added keeps the former cut too.
             && cut.companions.is_empty()
         {
             cut.companions.push(Op::Snapshot(SnapshotChange::KeepCuts));
@@ -217,6 +219,7 @@ impl Step<'_> {
         match plan(changes, |number| {
             service.directory.join(&Name::made(format!(".pickbox-moving.{index}.{number}")))
         }) {
+            // The plan saw no file at a `needed` path, so its steps would leave that file out, or delete it.
             Ok(steps) if needed.is_empty() => return Some(steps),
             Ok(_) => {}
             Err(ContentsNeeded(more)) => needed.extend(more),

@@ -241,8 +241,9 @@ pub(super) struct ServiceCuts {
     /// Whether a pause of the running service has succeeded. From then on, a failure to pause does not turn cuts off:
     /// the service relies on them, and single files could give a standby a state that it never had.
     pub(super) was_paused: bool,
-    /// Whether an attempt has succeeded since cuts last kept failing. It is false at first. Only while it is true is
-    /// the log told that the last cut is no longer too old for a takeover.
+    /// Whether an attempt has succeeded since cuts last kept failing. Only then is the log told that the last cut is no
+    /// longer too old for a takeover. It is false at first: after a restart no failure is known, but the last cut is as
+    /// old as before, and a standby could take over without the later changes.
     pub(super) is_current: bool,
     /// The earliest time at which the log is told again whether the last cut is too old for a takeover.
     pub(super) report_ms: u64,
@@ -320,6 +321,7 @@ impl ServiceCuts {
 
     /// Notes that a process outside the service has written a file. Only as many are kept as the status can name.
     pub(super) fn saw_outsider(&mut self, path: RelPath, now_ms: u64) {
+        // Expired notes make room for new ones. The path's own note goes too, or a full list could not renew its time.
         self.outsiders.retain(|other, seen_ms| *other != path && now_ms < *seen_ms + OUTSIDER_MS);
         if self.outsiders.len() < OPEN_NAMED_MAX {
             self.outsiders.insert(path, now_ms);

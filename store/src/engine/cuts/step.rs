@@ -143,9 +143,9 @@ impl<'a> Step<'a> {
     fn take_event(&mut self, event: CutEvent<'_>) -> Result<(), Fatal> {
         match event {
             CutEvent::Pass => {
-                // A mass deletion may have waited in vain for new files that make up for it. The cut before it is then
-                // pinned as a snapshot. This is outside the loop, since the turn may be over by now. No cut waits for
-                // it.
+                // Many deletions in a service may be an update, whose new files follow. If those do not come in time,
+                // the cut before the deletions is kept as a snapshot. This is outside the loop, since the turn may be
+                // over by then, and the service no longer in `services`. No cut waits for it.
                 self.review_holds();
                 for directory in self.cuts.services.keys().cloned().collect::<Vec<_>>() {
                     // `Switch` comes first, so that no attempt begins for cuts that are about to be turned off. An

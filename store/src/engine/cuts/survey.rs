@@ -110,7 +110,7 @@ impl Step<'_> {
                     continue;
                 };
                 // An open file that is surely unchanged gets no mark, or an idle service would have attempts without
-                // end.
+                // end. After a failed look it gets one, since no event may ever report its write.
                 if suspicion == Suspicion::Written
                     || !self.view.look(parent, &name).is_surely(|now| is_unchanged(&seen, now))
                 {
@@ -159,6 +159,7 @@ impl Step<'_> {
         path: &RelPath,
         mark: CutMark,
     ) -> Result<(), Interruption> {
+        // The top of the folder has no row and no record to compare. Only its entries can go into a cut.
         if path.is_root() {
             return if mark.is_tree { self.mark_entries(service, path) } else { Ok(()) };
         }
@@ -248,6 +249,7 @@ impl Step<'_> {
                 // A walk also marks what a cut leaves out, such as a socket. A name that is really new has a stronger
                 // mark. The top of the folder has no row, so it is never known.
                 (None, Found::Present(_)) => path.is_root() || *mark == Suspicion::Unknown.into(),
+                // It is gone, or the look has failed. A wrong "same" would seal a cut of a directory that has changed.
                 _ => false,
             };
             if !is_same {
@@ -432,7 +434,8 @@ impl Step<'_> {
         }
         let mut others = Vec::new();
         let is_unchanged = known.zip(now).is_some_and(|(known, now)| known.same_to_ctime(&now));
-        // Unchanged names must not mark each other, or the survey would never end.
+        // With one link there is no other name. Unchanged names must not mark each other, or the survey would never
+        // end.
         for stat in known.iter().chain(&now).filter(|stat| stat.nlink > 1 && !is_unchanged) {
             let of_row = self
                 .view
@@ -441,6 +444,7 @@ impl Step<'_> {
                 .of_inode(stat.ino)?
                 .map_or(Ok(None), |id| self.view.rows().path(id))?;
             for other in service.habits.names_of(stat.ino).chain(of_row) {
+                // `path` is being surveyed already, and a cut changes nothing outside its service.
                 if other != *path && other.is_within(&service.directory) {
                     others.push(other);
                 }
@@ -491,7 +495,8 @@ impl Step<'_> {
             .and_then(|row| row.base.as_ref())
             .map_or(Ok(None), |base| self.view.index().path_of(base.id))?;
         if stat.kind != Kind::File {
-            // The ignore rules for the former path of a renamed directory still apply to its entries.
+            // The ignore rules for the former path of a renamed directory still apply to its entries. Unless `is_new`,
+            // the row at this path has the inode already, so this cut does not move it.
             service.draft.renamed.remove(path);
             if is_new && let Some(from) = logged {
                 service.draft.renamed.insert(path.clone(), from);
@@ -502,7 +507,8 @@ impl Step<'_> {
         // by inode number, so they apply only to a file with a row of its own: a new one may have reused the number.
         let suspicion = own.map_or(suspicion, |_| service.doubts.weigh(stat.ino, suspicion));
         let from = logged.filter(|from| self.counts_as_rename(service, from, path, stat));
-        // The draft has to say what the former path has now.
+        // The draft has to say what the former path has now. If it does, that path is not queued again: two swapped
+        // files would queue each other without end.
         if let Some(from) = &from
             && !service.draft.entries.contains_key(from)
         {
@@ -534,8 +540,9 @@ impl Step<'_> {
         let bytes = match former {
             // A commit to a write-ahead log leaves the file of its database unchanged.
             _ if is_known && has_no_new_commits(service, sight) => DraftBytes::Known,
-            // The work of an earlier job is kept. A mere finding that the file equals the log is void if the origin is
-            // another.
+            // The work of an earlier job is kept, so that the pause need not repeat it. A copy (`has_new_bytes`) has
+            // the file's own bytes, whatever the origin. Otherwise the file was only found equal to its former origin.
+            // If the present one has another content, the cut would give the file those wrong bytes.
             Some(former)
                 if former.has_new_bytes() || content(&former.origin) == content(&origin) =>
             {
@@ -599,7 +606,8 @@ impl Step<'_> {
             }
             Kind::File | Kind::Special => None,
         };
-        // The rules of a new directory are not in force yet, but have to keep files out of this very cut.
+        // The rules of a new directory are not in force yet, but have to keep files out of this very cut. Only a
+        // regular file, which has no `body` yet, can hold rules.
         if body.is_none()
             && is_ignore_file(name)
             && let (_, Some(text)) =

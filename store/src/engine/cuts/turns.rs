@@ -1,7 +1,7 @@
 //! Keeps this host's cuts in step with the log: takes up and ends turns, and turns their cuts on and off.
 //!
-//! The log has a *mode* for each turn: cuts, or single files. The [`Switch`] decides which mode is wanted, and this file
-//! asks the log for it. The host acts only on what the log then says.
+//! The log has a *mode* for each turn: cuts, or single files. The [`Switch`] decides which mode is wanted, and this
+//! file asks the log for it. The host acts only on what the log then says.
 //!
 //! A turn is *unsent* while the log may lack changes of its writer. That outlasts the service's processes, so the last
 //! cut is taken after they have ended. The *supervisor* is the process that runs and pauses the service.
@@ -132,7 +132,7 @@ impl Step<'_> {
         }
     }
 
-    /// Continues or ends what this host does for a service. `unsent` is the token of the turn that it still has to send.
+    /// Continues or ends what this host does for a service. `unsent` is the token of the turn it still has to send.
     pub(super) fn follow_turn(
         &mut self,
         service: &mut ServiceCuts,

@@ -59,7 +59,8 @@ impl Engine {
         }
         waiting.splice(0..0, losers.iter().take(NAMED_MAX).map(Loser::line));
         let now_ms = self.clock.now_ms;
-        // The rename of a loser waits for its programs too, but that has its own alarm with other advice.
+        // A short wait for a transaction is normal, so only an overdue one is reported. The rename of a loser waits for
+        // its programs too, but that has its own alarm with other advice.
         let is_loser = |id: &LocalId| losers.iter().any(|loser| loser.id == *id);
         let overdue = self
             .databases
@@ -83,13 +84,15 @@ impl Engine {
     pub(in crate::engine) fn stale_databases(&self) -> Result<usize, Fatal> {
         let mut count = 0;
         for id in self.databases.in_use() {
-            // A change is waiting for its programs, unless it has not been tried for a while: a later entry may have
-            // made it unnecessary. `lacks_since` also finds changes that are still queued, or wait for something else.
+            // `is_awaited`: a change waits for its programs. That may be the move of a directory above it, which
+            // `lacks_since` misses if the database's own record is unchanged. A change that has not been tried for a
+            // while (`is_over`) does not count: a later entry may have made it unnecessary.
             let is_awaited = self
                 .databases
                 .waiting
                 .get(&id)
                 .is_some_and(|change| !change.is_over(self.clock.now_ms));
+            // `lacks_since` finds the changes that are still queued, or wait for something other than a program.
             count += usize::from(
                 is_awaited
                     || self.file_of(id)?.is_some_and(|file| self.lacks_since(file).is_some()),
@@ -129,14 +132,17 @@ impl Engine {
         // A row that is neither copied nor awaited (`in_use`) has shown no sign of a program, and is not opened for
         // this check.
         for id in self.databases.in_use() {
-            // A loser has not followed the log to the name of its conflict copy, and has a connection that can write.
-            // Without one, no commits are diverted, and the rename is about to be placed.
+            // Without `conflict_of`, a user's rename on another host would be reported as a lost conflict.
             if let Some(file) = self.file_of(id)?
                 && self.index.record(file)?.is_some_and(|record| record.conflict_of.is_some())
                 && let Some((path, copy)) = self.path_of_row(id)?.zip(self.index.path_of(file)?)
                 && let Some(row) = self.row(id)?
+                // Once it has the name of the copy here too, users can see where its commits go.
                 && path != copy
+                // If it cannot be opened, nothing shows a writer, and the advice to stop one could be false. An overdue
+                // wait of its rename is then reported as `DatabaseInUse`.
                 && let Some((dir, database)) = self.open_database(&row).present()
+                // Without a connection that can write, no commits are diverted.
                 && !matches!(database.state(&dir).programs, Programs::Absent | Programs::ReadOnly)
             {
                 losers.push(Loser { id, path, copy, user: user_of(&dir, &database.name) });

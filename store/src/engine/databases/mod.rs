@@ -131,13 +131,14 @@ impl Databases {
     }
 
     /// Whether a database was copied a short time ago. Later changes usually wait a moment for an earlier large file,
-    /// but not for such a database: it is on its way nearly all the time, and would delay each of them. Under
-    /// `order=strict` they still can.
+    /// but not for such a database: it is on its way nearly all the time, and would delay each of them. Only this
+    /// short wait leaves it out; the wait of the rule `order=strict` does not.
     pub(super) fn keeps_changing(&self, id: LocalId, now_ms: u64) -> bool {
         self.all.get(&id).is_some_and(|copies| copies.pace.is_recent(now_ms))
     }
 
-    /// The bytes of the last copy, if they are this small content.
+    /// The bytes of the last copy, if they are this small content. Those of another copy would not fit the content id
+    /// under which they are proposed.
     pub(super) fn small_copy(&self, id: LocalId, content: ContentId) -> Option<&[u8]> {
         let (found, bytes) = self.all.get(&id)?.small.as_ref()?;
         (*found == content).then_some(bytes)

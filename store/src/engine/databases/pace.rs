@@ -97,9 +97,11 @@ impl CopyPace {
     }
 
     /// Makes the attempt that was just planned read a file of this size in place, if the file will probably not be
-    /// written meanwhile: it held still during the last transfers, and no attempt has failed since. Returns whether it
-    /// does.
+    /// written meanwhile: it held still during the last transfers (no `copies_due`). Returns whether it does.
     pub(super) fn try_in_place(&mut self, size: u64) -> bool {
+        // After `failures`, the planned effort has to stand. A reading in place would replace it and never delays the
+        // programs, so those that made the copies fail could interrupt it too. This is rare: with no copies due, a
+        // whole copy was tried only if the file was still small, or this node was a majority by itself.
         self.is_in_place =
             size >= IN_PLACE_BYTES_MIN && self.copies_due == Some(0) && self.failures.is_none();
         self.is_in_place

@@ -99,7 +99,7 @@ pub(in crate::engine) struct DetachedDatabase {
 
 impl Engine {
     /// Whether the content of a record can be a database, as far as that is known without a system call. Bytes that are
-    /// not in memory may be one.
+    /// not in memory may be one: placed as a plain file, a database could get the journal of another.
     pub(in crate::engine) fn may_bring_database(&self, id: FileId, record: &Record) -> bool {
         let Body::File { size, content } = record.body else { return false };
         let is_database = |bytes: &[u8]| DatabaseHeader::parse(bytes).is_some();
@@ -126,6 +126,7 @@ impl Engine {
     ) -> Placing<Option<Cleared>> {
         let dir = match self.open_database(row) {
             Found::Present((dir, _)) => dir,
+            // It may be an open database, which would be corrupted if it were treated as a plain file.
             Found::Unknown(error) => return Err(WaitReason::Blocked(error).into()),
             Found::Absent if !self.may_become_database(row) => return Ok(None),
             // A connection makes an empty file, which has no header yet. A database that arrives for it is written into
@@ -359,7 +360,8 @@ impl Engine {
         record: &Record,
     ) -> Placing<Option<HeldDatabase>> {
         let held = self.hold_database(local, row)?;
-        // A file that comes back from quarantine is not held, but may be a database too.
+        // SQLite would apply those side files to a database, while a plain file takes no harm from them. A file that
+        // comes back from quarantine is not held, but may be a database too.
         let may_return = row.parent == LocalId::QUARANTINE && self.knows_databases();
         if held.is_some() || may_return {
             Self::remove_orphans_of(to, &record.name);
@@ -516,7 +518,8 @@ impl Engine {
         // The interrupted write has left its own time on the file. With any other in the base, that would be proposed
         // as an edit.
         base.view.attributes.mtime = seen.stat.mtime;
-        // Its size alone does not make it a database, and only databases are written in this way.
+        // Its size alone does not make it a database, and only databases are written in this way. If the look fails,
+        // the bytes stay an edit. That costs at most a conflict, while a wrong base would let placing replace them.
         if self.open_database(row).surely_exists() {
             row.base = Some(base);
             self.set_row(id, Some(row))?;

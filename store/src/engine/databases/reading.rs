@@ -122,6 +122,8 @@ impl Engine {
         if !seen.stat().is_some_and(may_be_database) || !self.knows_databases() {
             return Ok(seen);
         }
+        // Only a row that is read by copies (`has`) can have a stamp to compare, or a journal to tidy. For any other,
+        // a write to the file shows in this sighting, and a commit to a WAL in that of the WAL (`saw_side_file`).
         let copied = self.row_at(parent, name)?.filter(|(id, _)| self.databases.has(*id));
         if let Some((id, row)) = &copied {
             self.tidy_database(*id, row);
@@ -161,8 +163,8 @@ impl Engine {
             (Some(then), Found::Present(now)) => {
                 // Readers close a database like writers, so the hint of a write alone proves nothing. It counts only if
                 // the stamp is *racy*: taken so soon after a write that another could have left the times as they were.
-                // Such a commit would never be sent without the hint. `LINKED` is the hint of a write through another
-                // hard link.
+                // Such a commit would never be sent without the hint. Either hint is enough: `LINKED` is that of a
+                // write through another hard link.
                 !then.is_like(&now) || (then.is_racy && hint.has(Hint::WROTE.with(Hint::LINKED)))
             }
         }
@@ -366,7 +368,7 @@ impl Engine {
     /// Whether a row is a database that programs of this host write. SQLite itself recovers it after a power outage,
     /// and it may have commits that the log lacks. Replacing it with the log's version would lose those. One that is
     /// based on another host's version was written by placing, without a sync, so it may be torn and is restored like
-    /// any file.
+    /// any file. After a failed look (`may_exist`) it counts as a database, since no other host has such commits.
     pub(in crate::engine) fn is_own_database(&mut self, row: &Placed) -> bool {
         self.is_based_on_own(row) && self.open_database(row).may_exist()
     }
@@ -378,7 +380,8 @@ impl Engine {
         &mut self,
         row: &Placed,
     ) -> Result<Option<Base>, Fatal> {
-        // A row with a base stands for another file of the log already.
+        // A row with a base stands for another file of the log already. `may_be_database` only saves the look-ups
+        // below for most other files.
         if row.base.is_some() || !row.seen.as_ref().is_some_and(|seen| may_be_database(&seen.stat))
         {
             return Ok(None);

@@ -47,6 +47,7 @@ impl Engine {
         let named = SideFile::NAMED.into_iter().filter_map(|kind| kind.name_beside(database));
         let exists =
             |name: &Name| dir.look(name).may_exist() && dir.database_beside(name).may_exist();
+        // Until `knows_databases`, side files are plain files with rows of their own, and do not follow a database.
         named.filter(|name| self.knows_databases() && exists(name)).collect()
     }
 
@@ -73,6 +74,7 @@ impl Engine {
     pub(in crate::engine) fn is_side_file(&self, path: &RelPath) -> bool {
         path.split().is_some_and(|(parent, name)| {
             SideFile::parse_name(&name).is_some()
+                // Until then, side files are sent like any other file.
                 && self.knows_databases()
                 && Found::from(self.disk.folder.dir(&parent))
                     .is_surely(|dir| dir.database_beside(&name).surely_exists())
@@ -154,6 +156,8 @@ impl Engine {
     ) -> Result<(), Fatal> {
         for name in SideFile::NAMED.into_iter().filter_map(|kind| kind.name_beside(database)) {
             let Some((id, row)) = self.row_at(parent, &name)? else { continue };
+            // A file that cannot be removed is still on the disk, so its row must not show a deletion. The caller is
+            // not told of that failure.
             if self.is_foreign(&row) && self.dir(parent).and_then(|dir| dir.unlink(&name)).is_ok() {
                 self.vanished(id)?;
             }
@@ -204,7 +208,8 @@ impl Engine {
         let database = self.database_beside(parent, &name).known().map_err(WaitReason::Blocked)?;
         let Some(database) = database else { return Ok(false) };
         if let Some(local) = local {
-            // The outcome of its proposal still needs the row.
+            // The outcome of its proposal is written to the row's base. Without the row, `link` would discard it, and
+            // this host would not learn which file of the log its change became.
             if self.pending.is_in_flight(local) {
                 return Err(WaitReason::Row(local).into());
             }
@@ -228,6 +233,7 @@ impl Engine {
     /// nothing else would remove them, and they would keep the directory from becoming empty. If it cannot be listed,
     /// they stay, and so does the directory.
     pub(in crate::engine) fn remove_orphans_in(&mut self, directory: LocalId) -> Result<(), Fatal> {
+        // Until `knows_databases`, a side file is a plain file. One without a row is then new, and has yet to be sent.
         let Some(dir) = self.dir(directory).ok().filter(|_| self.knows_databases()) else {
             return Ok(());
         };

@@ -86,17 +86,18 @@ impl Engine {
         });
         let few: Vec<_> = few.map(|deletion| deletion.row).collect();
         // The few are limited in total too. Otherwise an accident that takes one file from each directory would never
-        // be held.
+        // be held. `Fate::Beside` marks every loss that has passed during a mass deletion. Newer files are left out:
+        // they always pass, and a program's temporary files would use up the limit.
         let so_far =
             losses().filter(|loss| loss.fate == Fate::Beside && loss.deletion.file < newest);
-        // `Fate::Beside` marks every loss that has passed during a mass deletion. The limit is at least `FEW`, or a
-        // very low setting would hold even the maintenance flag.
+        // The limit is at least `FEW`, or a very low setting would hold even the maintenance flag.
         let most = match self.deletions.held.rule {
             HoldRule::Above { files, .. } => usize::try_from(files).unwrap_or(usize::MAX).max(FEW),
             HoldRule::Off => usize::MAX,
         };
-        // `so_far` is what earlier series have let pass in this way; without it, a slow accident would pass `FEW` files
-        // at a time. All of the few pass or none, since nothing tells which of too many are intended.
+        // `most` may be large. Without `FEW`, one series could take that many files from many directories at once.
+        // Without `so_far`, a slow accident would pass `FEW` files in each series. All of the few pass or none, since
+        // nothing tells which of too many are intended.
         if few.len() <= FEW && so_far.count() + few.len() <= most {
             passing.extend(few);
         }

@@ -38,16 +38,17 @@ impl Engine {
         stat: &Stat,
         hint: Hint,
     ) -> Result<(), Fatal> {
-        // The watcher vouches only if it saw both halves of the rename, has no deletions from inside left to report
-        // (`INCOMPLETE`), and saw no change of permissions. Its word covers just the move of this inode, so a row with
-        // another inode, or with wider permissions, is still searched (`is_opened` compares the permissions with the
-        // log, so it also finds an earlier `chmod` that is not committed). If the search were skipped wrongly, the
-        // directory would overtake a deletion that is not reported yet, and other hosts would show that file. `has` is
-        // true if any of the given hints is set.
+        // If the search were skipped wrongly, the directory would overtake a deletion that is not reported yet, and
+        // other hosts would show that file. The watcher vouches only for a rename of which it saw both halves.
         if hint.has(Hint::PAIRED)
+            // Neither hint may be set. `INCOMPLETE` says that deletions from inside may be unreported. `ATTRIBUTES` is
+            // only a precaution: the watcher then reports the deletions first, and `is_opened` finds wider permissions.
             && !hint.has(Hint::INCOMPLETE.with(Hint::ATTRIBUTES))
             && let Some((id, row)) = self.row_at(parent, name)?
+            // A row with another inode is another directory, about whose deletions the watcher has said nothing.
             && row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(stat))
+            // The look may already show a `chmod` that came after the move. The watcher may not have read its event
+            // yet, nor those of the deletions before it.
             && !is_opened(&row)
         {
             self.pending.set_prerequisites(id, Prerequisites::Reported);

@@ -109,6 +109,7 @@ impl Engine {
             self.deletions.held.set_fate(deletion.file, Fate::Escaped(number));
             paths.insert(deletion.path);
         }
+        // The copies and directories have not been checked against the spared services yet.
         paths.retain(|path| !spared.at(path).is_service());
         if self.deletions.rejections.add_escaped(number, paths) {
             self.save_escaped();
@@ -127,7 +128,8 @@ impl Engine {
         let mut paths = Vec::new();
         for path in self.deletions.rejections.take_escaped(&holds) {
             // While a proposal is in flight, it may contain this deletion, which the history does not show yet.
-            // `restore_of` checks the path again.
+            // `restore_of` checks the path again. With none in flight, a path without a deletion of this node has
+            // nothing to restore.
             let is_owed =
                 self.outbound.in_flight.is_some() || self.own_deletion_at(&path)?.is_some();
             if is_owed {

@@ -50,7 +50,8 @@ pub(in crate::engine) fn is_packed_on_disk(folder: &Folder, path: &RelPath) -> b
 }
 
 /// Whether a directory of objects certainly has a pack. Only a `.pack` has objects; the files beside it are indexes of
-/// it, and `objects/pack` itself exists in every repository.
+/// it, and `objects/pack` itself exists in every repository. A failed listing is a no, or it would let the deletion of
+/// the only copies pass the guard.
 fn has_pack(folder: &Folder, objects: &RelPath) -> bool {
     let packs = Found::from(folder.dir(&objects.join(&Name::made("pack".to_owned()))));
     let names = packs.and_then(|packs| packs.first_names(PACKS_MAX));
@@ -91,9 +92,13 @@ pub(super) fn is_part_of_pack(directory: &Name, name: &Name) -> bool {
 
 /// Whether one of git's files may be in a directory. A look that fails does not count as absence.
 ///
-/// For `index.lock`, which shows that a git command is running, that only prolongs a wait with a time limit. For
-/// `HEAD`, a directory is taken for a repository, whose files `is_sound` checks. For `packed-refs` it is not the
-/// cautious answer: `is_packed_on_disk` then exempts the deletion of a ref, so the guard of a cut does not count it.
+/// - `index.lock` shows that a git command is running. A wrong no would end the wait for it, and the deletions of a
+///   long checkout would be held. A wrong yes only prolongs a wait that has a time limit.
+/// - `HEAD` picks the repository of a work tree among several paths. A wrong no would go on to the next path, which
+///   may be another repository, whose index could excuse deletions. After a wrong yes, `is_sound` still has to find
+///   the files of a repository there.
+/// - For `packed-refs`, yes is not the cautious answer: `is_packed_on_disk` then exempts the deletion of a ref, so the
+///   guard of a cut does not count it.
 pub(super) fn has_of_git(folder: &Folder, directory: &RelPath, name: &str) -> bool {
     folder.look(&directory.join(&Name::made(name.to_owned()))).may_exist()
 }

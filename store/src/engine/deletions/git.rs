@@ -63,6 +63,8 @@ impl Engine {
         {
             self.read_index(&top);
         }
+        // A `.git` among the entries may be a file that leads to an index elsewhere. Here too, `is_known` only saves
+        // reading it again.
         if looks.iter().any(|(name, _)| name.as_bytes() == b".git")
             && !self.deletions.repositories.is_known(directory)
         {
@@ -206,6 +208,7 @@ impl Engine {
     /// this very object. If the first `PACKS_MAX` names show no pack, the deletion counts like any other.
     fn is_packed_away(&self, row: &Placed) -> Result<bool, Fatal> {
         let Some(fan_out) = self.row(row.parent)? else { return Ok(false) };
+        // Only these two kinds of files go into a pack. Any other name may be a user's file, which no pack has.
         if !is_loose_object(&fan_out.name, &row.name) && !is_part_of_pack(&fan_out.name, &row.name)
         {
             return Ok(false);

@@ -79,8 +79,8 @@ pub(super) enum HoldKind {
     /// Too many files were deleted.
     #[default]
     Deletions,
-    /// The histories have no room for the deleted files. Files from this id on were made after the accident began, so
-    /// their deletions need not join the rest of its series.
+    /// The histories have no room for the deleted files. Later deletions of the same series join the hold, or a slow
+    /// `rm -r` would pass in parts. Those of files from this id on pass: the files were made after the accident began.
     LargeDeletions(FileId),
     /// The histories have no room for the old versions.
     Overwrites,

@@ -130,8 +130,6 @@ impl Engine {
 
     /// The row of a deleted file with this inode: the file was moved. That counts only while the deletion awaits the
     /// mass-deletion check; afterwards the file is a new one.
-    ///
-    /// After the check (`is_weighing` is false), the deletion is on its way to the log or in a hold.
     pub(in crate::engine) fn gone_as(
         &self,
         stat: &Stat,
@@ -144,6 +142,8 @@ impl Engine {
         let is_same =
             |row: &Placed| btime == stat.btime && row.seen.is_none() && is_kind(row, stat);
 
+        // The check empties `gone` when it decides. `is_weighing` sets the same limit for a deletion that skips the
+        // check, such as an exempt one, which may be in flight already.
         Ok(self
             .row(id)?
             .filter(|row| is_same(row) && self.pending.is_weighing(id))

@@ -79,7 +79,8 @@ impl Engine {
         let Some(row) = self.row(id)? else { return Ok(None) };
         // The base tells the kind, since a deleted row has no `seen`.
         let is_directory = row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory);
-        // Of the directories only a held rename is named, which is how clients tell it from a deletion.
+        // Of the directories only a held rename (`Rules`) is named. Clients take a hold of one named directory and no
+        // files for a rename, so with a name they would ask a person to approve a deletion as a rename.
         let facts = || self.deletions.held.holds.get(&hold);
         let is_named = !is_directory || facts().is_some_and(|facts| facts.kind == HoldKind::Rules);
         let path = if is_named { self.path_of_row(id)? } else { None };
@@ -105,8 +106,8 @@ impl Engine {
             let mut paths = Vec::new();
             if !rules.is_empty() {
                 engine.each_record_below(FileId::ROOT, |path, _, record| {
-                    // Only files are listed. `certainly_by` leaves out a path whose rules are not known yet, which may
-                    // well stay in the tree.
+                    // Ignored directories leave the tree too, but `finish-upgrade` shows and counts these paths as
+                    // files. `certainly_by` leaves out a path whose rules are not known yet, which may well stay.
                     let is_listed =
                         record.body != Body::Directory && rules.certainly_by(path, false).is_some();
                     if is_listed {
@@ -146,7 +147,8 @@ impl Engine {
         Ok(Answer::HeldFiles(HeldFiles { paths, more }))
     }
 
-    /// The paths of the files and symlinks that a hold keeps in the cluster's tree as they are.
+    /// The paths of the files and symlinks that a hold keeps in the cluster's tree as they are. Directories are left
+    /// out, as they are from the count of files in the hold's line. The files in a deleted one have rows of their own.
     fn files_of_hold(&mut self, number: u32) -> Result<Vec<RelPath>, Fatal> {
         let mut paths = Vec::new();
         for id in self.pending.held_in(number).collect::<Vec<_>>() {

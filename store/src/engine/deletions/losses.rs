@@ -141,8 +141,8 @@ impl Engine {
         Ok(())
     }
 
-    /// The rows of those deletions whose files git still has. A "no" of the survey is believed. Its "yes" may be
-    /// outdated and would let a deletion pass, so it is checked again.
+    /// The rows of those deletions whose files git still has. A "no" of the survey is believed, since a wrong one can
+    /// only lead to a needless hold. A wrong "yes" would let a deletion pass, so that is checked again.
     pub(super) fn kept_by_git_among(
         &self,
         deletions: &[Deletion],
@@ -224,7 +224,8 @@ impl Engine {
         let Some(local) = self.row_of(id)? else { return Ok(true) };
         let Some(row) = self.row(local)? else { return Ok(true) };
         // A copy that was deleted or overwritten here is about to leave the log too. One that is not read yet may have
-        // been overwritten, and does not count either.
+        // been overwritten, and does not count either. `content` is `None` for a deleted or unread file, so the test of
+        // `seen` is redundant.
         Ok(row.seen.is_some() && row.content() == Some(content))
     }
 }

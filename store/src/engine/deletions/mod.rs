@@ -74,7 +74,8 @@ use self::summaries::HoldSummaries;
 use self::vacancies::Vacancies;
 use self::weigh::EndedSeries;
 
-/// A file that lost its place to another one may be found elsewhere for this time. Then it counts as deleted.
+/// A file that lost its place to another one may be found elsewhere for this time. Then it counts as deleted. Without
+/// the wait, a file that was only renamed would be deleted on all hosts and sent as a new one.
 pub(super) const MISSING_MS: u64 = 500;
 /// The rows of holds that one pass works on.
 const SLICE_ROWS: usize = 512;

@@ -153,7 +153,7 @@ impl Engine {
         match self.cost_of(version, content, room, draft) {
             Some(cost) => Ok(Ok(cost)),
             // A database or log in use would stop replicating for as long as the hold lasts, so its edits pass. Its
-            // deletion does not.
+            // deletion (no `seen`) does not: no further versions would follow, and the last one would be at risk.
             None if row.seen.is_some() && self.is_busy_file(id, file)? => {
                 Ok(Ok(HistoryCost::Version(version, content)))
             }
@@ -333,7 +333,8 @@ impl Engine {
     }
 
     /// Whether a file had this content before: writing it is a restore. An earlier file of the same name counts, since
-    /// saving by rename gives a file a new id. An empty content does not, since that is a truncation.
+    /// saving by rename gives a file a new id. An empty content does not: otherwise all files that were once empty
+    /// could be truncated without a hold.
     fn was_version_of(
         &self,
         content: ContentId,

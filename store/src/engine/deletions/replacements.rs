@@ -160,7 +160,8 @@ impl Engine {
         }
         let Some(top) = top else { return Ok(Vec::new()) };
         // Files that were moved in with their directory have arrived when it did. That applies to the top directory
-        // only if it stands in for a deleted one.
+        // only if it stands in for a deleted one (`is_whole`). Otherwise it is the directory of the losses itself, and
+        // renaming it would let its remaining files pass for new ones.
         let came = match self.row(top)? {
             Some(row) if vacancy.is_whole => self.arrival_of(&row)?,
             _ => Index::ZERO,

@@ -16,7 +16,7 @@ use pickbox_types::name::{Name, RelPath};
 /// like any others, which is the safe side.
 const NAMES_MAX: usize = 1024 * 1024;
 
-/// Work trees with a file `.git` that are kept. Further ones are not known.
+/// Work trees with a file `.git` that are kept, which bounds the memory. Further ones are not known.
 const LINKS_MAX: usize = 16 * 1024;
 
 /// The repositories, by the paths of their work trees.

@@ -111,7 +111,9 @@ impl Engine {
             }
         }
         // This takes the files that are back or replaced out of the breaker, and credits them to their holds. With
-        // `Complete`, files from before the last series of deletions count as replacements too.
+        // `Complete`, files from before the last series of deletions count too, or a version that was installed before
+        // the old one was deleted would replace nothing. `Overdue` is for a series that goes on and may delete those
+        // files next. But a review begins only when no deletion waits, or for a flush, which ends a series.
         self.take_replaced(SeriesEnd::Complete)?;
         let rule = self.deletions.held.rule;
         // The remaining losses are still too many.

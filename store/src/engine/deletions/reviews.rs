@@ -50,12 +50,13 @@ impl Reviews {
         // Reviews that are owed later do not count, or steady arrivals would delay the flush for ever. Without
         // `is_awaited`, which `put_off` clears, the flush would wait for as long as a halt lasts.
         let has_yet_to_begin = self.is_awaited && awaited > self.last_begun;
-        // The awaited review is the one that runs, or comes after it.
+        // The awaited review is the one that runs, or comes after it. If a later one runs, the awaited one is over.
         let is_running = self.running.is_some() && awaited >= self.last_begun;
         has_yet_to_begin || is_running
     }
 
-    /// Whether a review has work to do at once.
+    /// Whether a review has work to do at once: one is running, or a flush waits for the next. That one does not wait
+    /// for a pause or for the end of the rest, which would only delay the flush.
     pub(super) fn is_busy(&self) -> bool {
         self.is_awaited || self.running.is_some()
     }

@@ -118,8 +118,8 @@ impl Engine {
     pub(super) fn ignored_by_change(&mut self, id: LocalId) -> Result<Vec<RelPath>, Fatal> {
         let Some(row) = self.row(id)? else { return Ok(Vec::new()) };
         let is_rename = row.is_seen_directory();
-        // Only the files that the log has below the directory are counted, and a new one has none. Files that were
-        // moved into it are not counted.
+        // The search goes through the log's tree, in which a new directory has no files. So it misses files whose move
+        // into the directory is not committed yet. That is a limit of the count, and no exemption.
         let Some(directory) = self.file_of(if is_rename { id } else { row.parent })? else {
             return Ok(Vec::new());
         };
@@ -141,7 +141,6 @@ impl Engine {
     }
 
     /// The replicated files below a directory for which `ignored_as` gives the path at which they will be ignored.
-    /// Files that are ignored already do not count, nor those with `hold=never` at the old or the new path.
     ///
     /// `certainly_by` finds no match while the rules for a path are not known yet, so that missing rules do not count
     /// as ignoring.
@@ -153,10 +152,14 @@ impl Engine {
         let now = self.agreed_ignore_rules()?;
         let mut found = Vec::new();
         self.each_record_below(directory, |path, _, record| {
+            // The limit is a number of files, so directories would inflate the count.
             if record.body != Body::Directory
                 && let Some(then) = ignored_as(path)
+                // A file that is ignored already leaves the tree anyway. Holding this change would not keep it.
                 && now.certainly_by(path, false).is_none()
+                // With `hold=never`, the admin lets the files at this path go without approval, as in a cache.
                 && !is_never_held(&self.index, path, false)
+                // Otherwise the rename of a directory into such a cache would still need approval.
                 && !is_never_held(&self.index, &then, false)
             {
                 found.push(path.clone());

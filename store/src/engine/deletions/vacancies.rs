@@ -142,9 +142,12 @@ impl Vacancies {
     }
 
     /// Whether a directory was deleted at this path within the window, or renamed away from it. A directory that is
-    /// renamed to it then completes a swap, and is not held for the files that it ignores.
+    /// renamed to it then completes a swap. That rename is not held, even if files become ignored by it: the old
+    /// directory's departure is sent already, so the other hosts would have neither.
     pub(super) fn was_left(&self, path: &RelPath, now_ms: u64) -> bool {
         let renamed = self.renamed.values().filter(|(from, _)| from == path).map(|(_, at)| at);
+        // The time is checked here, because `expire` runs only when something is noted. An old departure would
+        // otherwise excuse any later rename to this path.
         self.deleted
             .get(path)
             .into_iter()
@@ -160,13 +163,16 @@ impl Vacancies {
     /// to its path since is new, whatever `from_ms` is: it cannot have been among the files that were there. Batches
     /// that began before `from_ms` do not count.
     ///
-    /// The caller passes the start of a series of deletions that still goes on: files from before it may be the next to
-    /// go. A batch up to `file.index` may be the one that brought the file, whose companions are no replacements.
+    /// `from_ms` is zero, or the start of a series of deletions that still goes on: files from before it may be the
+    /// next to go.
     pub(super) fn since(&self, file: FileId, vacancy: &Vacancy, from_ms: u64) -> Index {
+        // A batch up to `file.index` may be the one that brought the file, whose companions are no replacements.
         let batch =
             self.batches.iter().find(|batch| batch.index > file.index && batch.at_ms >= from_ms);
         let renamed = self.renamed.get(&vacancy.directory).map(|(_, moment)| moment);
         let left = self.deleted.get(&vacancy.directory).into_iter().chain(renamed);
+        // Unless `is_whole`, the directory still has the file's companions, and a rename must not make them new. A
+        // deletion or rename up to `file.index` preceded the file, so what came since includes its companions too.
         let moments = left.filter(|left| vacancy.is_whole && left.index > file.index).chain(batch);
         moments.map(|moment| moment.index).min().unwrap_or(Index::MAX)
     }

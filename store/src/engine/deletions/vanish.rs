@@ -94,6 +94,8 @@ impl Engine {
             // The successor of a small file can be slow too, if it is a large file that is being sent. Without any such
             // offer, a small file does not wait, so that an ordinary deletion is not delayed.
             Kind::File => stat.size > INLINE_BYTES_MAX || self.pending.has_offers(),
+            // A directory that was deleted alone was empty, so no file is missing elsewhere while its name is free.
+            // Special files are not replicated.
             Kind::Directory | Kind::Special => false,
         });
         if waits {
@@ -148,6 +150,8 @@ impl Engine {
                 self.mark_missing(id);
                 return Ok(());
             }
+            // Another file has its name, or a directory above it is gone and no longer awaited. A look at its path
+            // could only show another file.
             _ => {}
         }
         self.give_up(id)?;

@@ -1,13 +1,13 @@
 //! Translates access lists (POSIX ACLs) between the log, which names accounts, and this disk, which has numbers.
 //!
 //! The entries of accounts that this host lacks are left out on the disk, and others may have a former number until the
-//! daemon corrects it (`stand_ins` has the notes of both). Neither may be read back as a user's edit, which would remove
-//! those entries on all hosts.
+//! daemon corrects it (`stand_ins` has the notes of both). Neither may be read back as a user's edit, which would
+//! remove those entries on all hosts.
 //!
 //! The log has lists since [`Level::LISTS`]. Before that level, each host keeps its own lists and rows do not contain
-//! them. So when the level comes into force, every file is examined once more. The same scan runs once after an
-//! upgrade from 0.2.0, to find the lists that are too long for the log, and once at [`Level::RULES`]: since then the log
-//! also has the rights of the owning group that the mask hides, and lists that have a mask but name nobody.
+//! them. So when the level comes into force, every file is examined once more. The same scan runs once after an upgrade
+//! from 0.2.0, to find the lists that are too long for the log, and once at [`Level::RULES`]: since then the log also
+//! has the rights of the owning group that the mask hides, and lists that have a mask but name nobody.
 
 use pickbox_fs::{AccountUnknown, Dir, ReplicatedAttributes, UserAttributes};
 use pickbox_types::access_list::{AccessList, Lists, Principal};
@@ -41,6 +41,8 @@ impl Engine {
             // Lists that are too long for the log are only a placeholder here.
             return attached;
         }
+        // Without a row, no entries are known that could be added. The filter only saves work: if the disk has no list
+        // and had none before, the test for empty lists below returns too.
         let Some(known) =
             known.filter(|known| attached.xattrs.has_lists() || known.xattrs.has_lists())
         else {
@@ -123,11 +125,11 @@ impl Engine {
             [(&mut lists.access, agreed.access), (&mut lists.default, agreed.default)]
         {
             let (Some(now), Some(agreed)) = (now, agreed) else { continue };
-            // The row tells left-out entries from removed ones by comparing the list with what `as_held` predicts, so
-            // an ordinary list stays as it was read. `as_held` knows no kept numbers, so a list with one counts as it
-            // is read here. It needs the names and the left-out entries of `wanted`, or their lack would be sent as an
-            // edit.
+            // The list has a kept number if this changes one of its names. Any other list stays as it was read: it
+            // equals what `as_held` predicts, and the row then counts it as `wanted`.
             if stand_ins.with_names_of(now, &agreed, accounts) != *now {
+                // `as_held` does not predict kept numbers, so the row would take this list for an edit and send it.
+                // It is therefore made equal to `wanted`: it gets those names, and the entries of missing accounts.
                 *now = stand_ins.as_meant(now, &agreed, accounts);
                 now.add(&agreed, |kind, who| accounts.id_of(kind, who) == Ok(None));
             }
@@ -220,6 +222,7 @@ impl Engine {
         for (id, row) in page {
             // An entry in quarantine misses nothing by this: its attributes are read when it gets its name back
             // (`relocated`), or when it is read as a possible edit (`record_content`). Any other is an old version.
+            // A row without `seen` has no file to read.
             if row.parent != LocalId::QUARANTINE && row.seen.is_some() {
                 self.look_for_lists(id)?;
             }

@@ -46,7 +46,8 @@ impl Engine {
 
     /// Notes that a user created this directory or changed its entries.
     pub(in crate::engine) fn directory_edited(&mut self, id: LocalId) {
-        // The files that a node brings along when it joins are no change.
+        // The files that a node brings along when it joins are no change. Its first walk reports them all, so a change
+        // after that (`has_scanned`) is a user's, and its time must be sent.
         let is_joining = self.lifecycle.adoption.is_some() && !self.has_scanned();
         // Their directories have the time at which they were copied here, which would replace the log's on all hosts.
         if self.has_directory_time(id) && !is_joining {
@@ -202,11 +203,13 @@ impl Engine {
             && let Some(stop) = times.settled_at
         {
             // The last run left all directories with the log's time, so a newer time since its stop is a user's. An
-            // older one is undone below even if a user set it, which is a documented limit. A change of entries sets
-            // both times alike, and the walk finds it by itself. If it does not, the entries are ignored ones, whose
-            // time is not sent. So with ignore rules, only a time that was set counts. A newer time from before the
-            // stop was left on purpose, as that of an ignored file, and is not sent now either.
-            if stat.ctime >= stop && (!has_rules || stat.mtime != stat.ctime) {
+            // older one is undone below even if a user set it, which is a documented limit.
+            // A change from before the stop was left unsent on purpose, as that of an ignored file, and stays so.
+            if stat.ctime >= stop
+                // Equal times come from a change of entries. With ignore rules, those may be ignored ones, whose time
+                // must not spread. If they are not, the walk finds them, and that sends the time.
+                && (!has_rules || stat.mtime != stat.ctime)
+            {
                 times.edit(id, Edit::Touched, now_ms);
             }
         } else if is_first_walk || stat.mtime < agreed {
@@ -326,10 +329,11 @@ impl Engine {
             let Some((id, note)) = self.disk.times.take(self.clock.now_ms) else { continue };
             let Some(record) = self.directory_record(id)? else { continue };
             let agreed = record.attributes.mtime;
-            // A directory from before times were replicated has none to set, and one in a running service with cuts
-            // keeps the times that its programs give it.
             // RACE: a user's change between reading the time and setting it loses its time.
+            // A directory from before times were replicated has none in the log, and would be dated 1970.
             if agreed != Time::default()
+                // Where this node takes cuts, the log has only the time of the last one. That would replace the time
+                // that the service has given the directory since, and the next cut would not have it.
                 && !self.is_cut_row(id)?
                 && let Ok(dir) = self.dir(id)
                 // `replaces` spares a newer time that may be a user's, by which programs such as git notice new files.

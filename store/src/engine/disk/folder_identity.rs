@@ -5,8 +5,9 @@
 //! stores the inode of the root. Both are checked at each start. The device number is not: it changes over reboots.
 //!
 //! Another folder is refused, unless the operator accepts it with `--accept-folder`. An older state of the same folder
-//! (a restored snapshot, which [`super::stamp`] notices) needs no flag. Both are adopted as a former folder of this node: the rows are
-//! dropped, versions that the cluster knows are brought up to date, and missing files are placed again, never deleted.
+//! (a restored snapshot, which [`super::stamp`] notices) needs no flag. Both are adopted as a former folder of this
+//! node: the rows are dropped, versions that the cluster knows are brought up to date, and missing files are placed
+//! again, never deleted.
 
 use pickbox_fs::Folder;
 use pickbox_raft_core::ids::{ClusterId, NodeId};
@@ -56,6 +57,8 @@ impl RootIdentity {
     /// Whether this is the same directory. Inode numbers are used again, so the birth time counts too where both have
     /// one.
     fn is(&self, stat: &Stat) -> bool {
+        // Zero means that no birth time was reported, when the identity was stored or now. That does not show another
+        // directory. Compared with a real time, it would make the node refuse its own folder.
         let none = Time::default();
         let born = self.btime == stat.btime || self.btime == none || stat.btime == none;
         self.ino == stat.ino && born

@@ -27,7 +27,8 @@ pub(in crate::engine) fn with_long_lists(
     record: &Record,
     wanted: &Properties,
 ) -> Result<Option<Properties>, FolderError> {
-    // The lists of a file do not carry over to a directory or a symlink that replaces it, nor the other way round.
+    // The lists of a file do not carry over to a directory that replaces it, nor the other way round: their rights
+    // mean other things there, and only a directory can have a default list. A symlink has no lists.
     // `seen.body` is known, since nothing is placed over a file that is not read yet.
     let is_same_kind = matches!(
         (&seen.body, &record.body),

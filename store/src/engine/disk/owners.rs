@@ -96,7 +96,9 @@ impl Owners {
             }
         };
         let owner = owner.map(|owner| self.with_former_words(owner, stat.ids(), before));
+        // A `stat` shows no extended attributes. They stay until they are read again, or they would count as removed.
         let xattrs = before.map(|before| before.xattrs.clone()).unwrap_or_default();
+        // What this disk could not store, such as a mode on FAT. Without the note, that lack would be sent as an edit.
         let unsupported = before.and_then(|before| before.unsupported.clone());
         Seen { stat, body, owner, xattrs, unsupported }
     }
@@ -110,9 +112,9 @@ impl Owners {
         before: Option<&Seen>,
     ) -> Owner {
         let Some(Seen { stat, owner: Some(former), .. }) = before else { return described };
-        // With `--owners numeric`, or a name service whose accounts never change, `may_change` is false. Other numbers
-        // are then always a user's `chown`. The loop below compares names, so it would hide a `chown` to the number
-        // that the former name has on this host.
+        // The first test only saves the loop. With `--owners numeric`, or a name service whose accounts never change,
+        // `may_change` is false. Other numbers are then always a user's `chown`. The loop below compares names, so it
+        // would hide a `chown` to the number that the former name has on this host.
         if described == *former || !self.accounts.may_change() {
             return described;
         }
@@ -124,6 +126,7 @@ impl Owners {
                 // row with a placeholder is never sent.
                 is_edit = true;
             } else if account.principal() != described.get(kind).principal() {
+                // A *principal* is the name, or the number if there is none. Another one need not be a user's `chown`.
                 if self.stand_ins.is_same_owner(kind, account, stat.ids().get(kind), ids.get(kind))
                 {
                     // The number is unchanged, or the daemon itself has corrected it.

@@ -39,8 +39,9 @@ impl Engine {
         };
         // The row may be in the outbox from an earlier change, and must not leave with the placeholder.
         self.pending.unqueue(id);
-        // The watcher does not look into the quarantine, so a row there would wait for ever. It is not swept meanwhile,
-        // because `settle` stops at a row for which this returns true.
+        // The watcher does not look into the quarantine, so a row there would wait for ever for a look. The sweep of
+        // each tick still visits it. That tells an edit by its bytes alone, so an unedited file goes to the history
+        // without the names. An edit is kept, and counts as unread until it has them.
         if row.parent != LocalId::QUARANTINE {
             self.await_look(id, row, at_ms)?;
         }
@@ -60,6 +61,7 @@ impl Engine {
                 .describe(ids)?
                 .map(|owner| owners.with_former_words(owner, ids, Some(seen)));
         }
+        // This saves a reading: an ACL without placeholders needs nothing from the disk.
         if !seen.xattrs.lacks_names() {
             return Ok(named);
         }

@@ -135,8 +135,9 @@ impl Engine {
         let names = ["lost", "raft"].map(|name| Name::made(name.to_owned()));
         let Some(dir) = below(&self.disk.state.dir()?, names)? else { return Ok(()) };
         for name in names_in(&dir)? {
-            // These two have no contents of files, and need not go. `identity` is moved here last, so the next
-            // admission tells by it that these files are of a finished move.
+            // These two have no contents of files. `identity` is moved here last, so the next admission tells by it
+            // that the files here are of a finished move, and removes them. `run` only lists the node's former runs;
+            // nothing depends on it staying.
             if !matches!(name.as_bytes(), b"identity" | b"run") {
                 dir.unlink(&name)?;
             }

@@ -149,6 +149,7 @@ impl Engine {
                 }
                 PurgeStep::Listed(after) => match self.index.forgotten(after, 1)?.pop() {
                     Some(row) => {
+                        // The step `Discarded` hashes only files of these sizes, which saves reading all others.
                         purge.sizes.insert(row.size);
                         // A file may have got the same content again since it was forgotten. Then it is a new version,
                         // and stays (`is_forgotten` is false). `has_version` saves the removal, and its share of the
@@ -168,6 +169,8 @@ impl Engine {
                     }
                 }
                 PurgeStep::Discarded(mut directories) => {
+                    // The files that `--discard-local` moved aside may have forgotten contents too. Only those go,
+                    // since the others may be a user's only copies.
                     if let Some(directory) = directories.pop() {
                         directories.extend(self.clear_discarded(&directory, &purge.sizes)?);
                         work += REMOVAL_WORK;

@@ -82,7 +82,7 @@ impl Engine {
             self.ask_while_waiting(row.parent, &row.name)?;
             return Ok(TableDeletion::Wait(local));
         }
-        // The unread part of the history may have a lost list.
+        // The unread part of the history may have a lost list, whose updates only this table has.
         if !self.lost_lists.catch_up(&self.index)? {
             return Ok(TableDeletion::Wait(local));
         }

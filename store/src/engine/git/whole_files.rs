@@ -65,7 +65,8 @@ impl Engine {
         let Some((directory, name)) = path.split() else { return Ok(Ok(None)) };
         // `index` is a common name. Only beside a `HEAD` is it git's.
         let head = directory.join(&named("HEAD"));
-        // Another file must not lose a conflict as a mere refresh. A look that fails does not rule git out.
+        // Another program's file must not lose a conflict as a mere refresh. After a failed look the note is made, or a
+        // refresh of a real index could win against a commit. A list of tables has no `HEAD` beside it.
         if which == WholeFile::Index && self.disk.folder.look(&head) == Found::Absent {
             return Ok(Ok(None));
         }
@@ -104,16 +105,16 @@ impl Engine {
     pub(super) fn is_replaced(&mut self, id: LocalId) -> Result<bool, Fatal> {
         let Some(row) = self.row(id)? else { return Ok(false) };
         let now = self.look(row.parent, &row.name);
+        // A failed look counts as a change, so the callers wait for the watcher. If git has replaced the file, a
+        // refresh would otherwise go without its note, or a table be deleted before the list that drops it is sent.
         let is_same =
             row.seen.is_some_and(|seen| now.is_surely(|now| seen.stat.same_content_hint(now)));
         Ok(!is_same && !self.contents.snapshots.is_on_offer(id))
     }
 
     /// Waits while git is rewriting a file that is about to be replaced, or has just done so. git would rename its
-    /// version over the one that arrives, and nobody would know that it is based on the one before.
-    ///
-    /// A look that fails (`may_be`) makes it wait too. The age of the lock is taken in both directions, or a stale lock
-    /// with a time in the future would block placing until then.
+    /// version over the one that arrives, and nobody would know that it is based on the one before. A look that fails
+    /// (`may_be`) could hide just that, so it makes the file wait too.
     pub(in crate::engine) fn await_git(
         &mut self,
         dir: &Dir,
@@ -124,6 +125,8 @@ impl Engine {
         // There is no test for `HEAD` here. Another program's `index` loses nothing by these short waits.
         let Some(which) = WholeFile::of(name) else { return Ok(None) };
         let now = wall_time(&self.disk.folder);
+        // The age of the lock is taken in both directions, or a stale lock with a time in the future would block
+        // placing until then.
         // RACE: if git takes the lock and reads the file between these looks and the exchange, its version replaces the
         // arriving one, which goes to the history.
         if dir.look(&which.lock()).may_be(|lock| now.secs.abs_diff(lock.mtime.secs) < LOCK_SECS_MAX)

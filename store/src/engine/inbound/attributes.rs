@@ -113,7 +113,7 @@ impl Engine {
     ) -> Result<Seen, FolderError> {
         let first = self.apply_attributes(dir, name, seen.clone(), wanted, properties)?;
         // `is_whole` says that the disk shows the wanted mode, time and extended attributes. It leaves the owner out,
-        // so that is compared here.
+        // so a file that still has its former owner would get no second attempt without the other test.
         if first.is_whole() && properties.owner.is_none_or(|ids| ids == first.stat.ids()) {
             return Ok(first);
         }
@@ -121,8 +121,9 @@ impl Engine {
         let again = Seen { stat: first.stat, ..seen };
         let second = self.apply_attributes(dir, name, again, wanted, properties)?;
         let mtime = second.stat.mtime;
-        // A time that neither attempt explains is from a write. A directory is exempt, here and below: its time moves
-        // with its entries, so a busy one would never get its attributes.
+        // The first attempt's time may come again, if the file system rounds times. The wanted one may come only now,
+        // if the first attempt saw a write; that is put back below. Any other time is from a new write. A directory is
+        // exempt, here and below: its time moves with its entries, so a busy one would never get its attributes.
         if second.stat.kind != Kind::Directory && ![first.stat.mtime, wanted.mtime].contains(&mtime)
         {
             // In the row, the time of a user's write would stand for the log's time, and would never be sent.
@@ -379,7 +380,8 @@ fn partly_set(before: &Attributes, wanted: &Attributes, shown: &Attributes) -> A
             let _ = xattrs.push(name.to_vec(), value.to_vec());
         }
     }
-    // While an access list is removed, the group briefly has no rights. That mode is the engine's too.
+    // While an access list is removed, the group briefly has no rights. That mode is the engine's too. For a file that
+    // had no list, it is a user's `chmod`, which has to be sent.
     let is_mode_set = shown.mode == wanted.mode
         || (before.xattrs.has_lists() && shown.mode == with_group(wanted.mode, 0));
     Attributes {

@@ -79,7 +79,8 @@ impl Engine {
         }
         // The watcher may not have reported the new file yet. A failed look counts as a file, or an edit could be
         // hidden. A directory at the name is no new version of the file. After any other rename there is no note, and
-        // an edit rightly follows the file without a conflict.
+        // an edit rightly follows the file without a conflict. A name like `x.bak` is enough by itself, since the
+        // successor may not be written yet.
         let is_replaced = self.row_of(*parent)?.is_some_and(|parent| {
             self.look(parent, name).may_be(|stat| stat.kind != Kind::Directory)
         });

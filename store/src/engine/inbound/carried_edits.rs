@@ -207,7 +207,8 @@ impl CarriedEdits {
         self.followed.iter().rev().take_while(move |(at, _)| *at >= time).map(|(_, rename)| rename)
     }
 
-    /// The renames of this host after the log entry that has an edit, the newest first.
+    /// The renames of this host after the log entry that has an edit, the newest first. The caller undoes them to find
+    /// the path that the file had in that entry. An earlier rename is part of that path, and must not be undone.
     pub(super) fn moved_here_after(&self, entry: Index) -> impl Iterator<Item = &Departure> {
         self.own.iter().rev().take_while(move |(at, _)| *at > entry).map(|(_, rename)| rename)
     }
@@ -219,7 +220,7 @@ impl CarriedEdits {
         self.is_unsaved = true;
     }
 
-    /// The file of which this one is a late edit.
+    /// The file of which this one is a late edit. The birth time tells it from a new file that reuses the inode number.
     pub(super) fn late_edit_of(&self, stat: &Stat) -> Option<FileId> {
         self.late.iter().find(|(inode, _)| *inode == (stat.ino, stat.btime)).map(|(_, of)| *of)
     }

@@ -2,8 +2,7 @@
 //!
 //! An open database cannot be exchanged for a new file, so the changed pages are written into it. Until that has ended,
 //! the engine must not read or place the file, nor remove the staged version that is the source. Afterwards a second
-//! job *restores* the former version in that staged file, for the history, by writing the overwritten pages back. The
-//! file is renamed for that, so `reads` need not know it.
+//! job *restores* the former version in that staged file, for the history, by writing the overwritten pages back.
 
 use std::time::Duration;
 
@@ -84,7 +83,8 @@ impl DatabaseWrites {
         self.running.is_empty() && self.restoring.is_empty()
     }
 
-    /// Whether a version of this file of the log is being written.
+    /// Whether a version of this file of the log is being written. Its row does not describe the file meanwhile, so
+    /// placing must neither act on that row nor start a second write.
     pub(super) fn has(&self, id: FileId) -> bool {
         self.running.iter().any(|(target, _)| target.id == id)
     }
@@ -94,7 +94,9 @@ impl DatabaseWrites {
         self.running.iter().any(|(target, _)| target.is_file(stat))
     }
 
-    /// Whether a write reads the file with this name in staging, so that it must stay.
+    /// Whether a write reads the file with this name in staging. `fsck` would otherwise report it as a leftover, which
+    /// an admin might remove. The files of `restoring` jobs need no such test: they have temporary names, which `fsck`
+    /// skips.
     pub(in crate::engine) fn reads(&self, name: &Name) -> bool {
         self.running.iter().any(|(target, _)| target.staged.name == *name)
     }

@@ -56,6 +56,7 @@ pub(super) fn verifies(dir: &Dir, name: &Name, content: ContentId, size: u64) ->
         return true;
     }
     match dir.read_small(name, INLINE_BYTES_MAX) {
+        // Without `data`, the file has grown beyond the limit, so it was edited.
         Ok((_, data)) => data.is_some_and(|data| content.names(&data)),
         // If the daemon may not read it, its stat has to do, as for a large file. `Blocked` is a lack of permission,
         // which would keep the file in quarantine for ever. Any other error may pass, and the file may be an edit.

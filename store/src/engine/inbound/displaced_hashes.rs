@@ -56,6 +56,7 @@ impl DisplacedHashes {
         stat: Stat,
         contents: &[ContentId],
     ) -> Hashed {
+        // `ctime` is compared too, since a program may write and then set the modification time back.
         let begun = self.0.remove(&id).filter(|begun| begun.stat.same_to_ctime(&stat));
         let mut begun = begun.unwrap_or_else(|| {
             let checks = contents.iter().copied().map(ContentCheck::new).collect();

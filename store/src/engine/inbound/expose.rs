@@ -295,8 +295,9 @@ impl Engine {
         let inherited =
             self.disk.staging.inherit(&staged.name, wanted, dir, name, &old.stat, &old.xattrs)?;
         if let Some(ids) = inherited.owner {
-            // An owner that is neither the last seen one nor the staged one is a user's unreported change, and must be
-            // sent.
+            // `ids` is the owner that the staged file has now. If it is not the last seen one, a user has changed that
+            // unreported, and the change must be sent. But if it is still the staged one, the daemon was not allowed to
+            // set another. Sending that would give the file to the daemon's user on all hosts.
             staged.has_users_owner = ids != old.stat.ids() && ids != staged.stat.ids();
             staged.stat.uid = ids.uid;
             staged.stat.gid = ids.gid;
@@ -318,6 +319,7 @@ impl Engine {
     ) -> Result<(), FolderError> {
         if let Some(kept) = with_long_lists(dir, name, old, record, wanted)? {
             staged.stat = self.disk.staging.set_properties_ours(&staged.name, kept)?;
+            // The row has to get these lists from the disk, also if the log's version has no attributes at all.
             staged.has_users_attributes = true;
         }
         Ok(())

@@ -184,11 +184,13 @@ impl Engine {
         let last = self.last_place(&Trace::File(file))?;
         let mut places: Vec<_> = last.into_iter().map(|last| (last.parent, last.name)).collect();
         if let Some(base) = &row.base
-            // The base of an evicted file, which only waits for its name, has its place in quarantine.
+            // Any other file here is *evicted*: it only waits for its name, and belongs where the log has it. Its base
+            // names its place in quarantine and has no parent, so the next test would exclude it too.
             && row.is_displaced()
             // A base has no parent if the log did not have the directory, so there is nothing to climb from.
             && let Some(parent) = base.view.place.parent
-            // Otherwise a deleted directory would be made again, for an edit that belongs beside the moved file.
+            // If the directory is deleted and the file lives on elsewhere, the edit belongs beside that file, and the
+            // directory must not be made again. If the file is deleted too, there is no such file to go beside.
             && (self.is_logged_directory(parent)? || self.index.record(file)?.is_none())
         {
             places.insert(0, (Trace::File(parent), base.view.place.name.clone()));

@@ -78,13 +78,14 @@ impl Engine {
         // database.
         let Some(Ok(Some(Cleared::Locked(locked)))) = cleared else {
             self.unstage(&staged);
-            // Only what passes by itself is waited for. In any other case, as without a connection, ordinary placing
-            // goes on. `Moment` means that the file is still being compared or has just changed, and `Transaction` ends
-            // with the program's commit. Ordinary placing finds the name taken, and overwrites nothing.
             return match cleared {
+                // These two pass by themselves, and the write can then be tried again. `Moment` means that the file is
+                // still being compared or has just changed, and `Transaction` ends with the program's commit. Ordinary
+                // placing would instead wait for the name until the connection is closed.
                 Some(Err(
                     why @ (DatabaseWait::Moment | DatabaseWait::Hindered(Hindrance::Transaction)),
                 )) => Err(WaitReason::DatabaseInUse(why, None).into()),
+                // Ordinary placing goes on. It finds the name taken, and overwrites nothing.
                 _ => Ok(false),
             };
         };
@@ -140,6 +141,7 @@ impl Engine {
                 self.unstage(&target.staged);
             } else if let Err(why) = or_waits(self.end_write_in_place(&target, result))? {
                 let left = self.inbound.stuck.insert(target.id, why);
+                // `left` is a content that the file waited for until now. Its fetch can end if nothing else wants it.
                 self.release_unwanted(left);
             }
         }
@@ -190,7 +192,8 @@ impl Engine {
         if !is_as_before || self.pending.awaits_look(local) {
             self.settle(local)?;
         }
-        // The row is in the journal before the database is released, and programs can commit to it again.
+        // The row is in the journal before the database is released, and programs can commit to it again. After a
+        // crash, such a commit would otherwise count as an edit of the former version, and conflict with this one.
         self.flush_journal()?;
         self.keep_former_version(written, staged);
         // Nothing was renamed. This only tells the content worker that the fetched content is used up.

@@ -74,8 +74,9 @@ impl Incoming {
         (*found == content).then_some(data.as_slice())
     }
 
-    /// Takes out the bytes of a file if they are this content. Bytes that the spool cannot read are dropped too, and
-    /// `None` is returned.
+    /// Takes out the bytes of a version that will not be placed, if they are this content, so that the caller can put
+    /// them into the history. Bytes that the spool cannot read are dropped too, and `None` is returned.
+    /// If they stayed, a checkpoint would fail to move them to staging, and could not truncate the log.
     pub(in crate::engine) fn take(&mut self, id: FileId, content: ContentId) -> Option<Vec<u8>> {
         if self.spool.has(id, content) {
             let data = self.spool.read(id, content);

@@ -113,6 +113,8 @@ impl Engine {
         }
         let files = self.index.holders_of_content(content, FILES_MAX)?;
         for id in &files {
+            // `incoming` has the bytes of small files that are not placed yet. No row shows those, and they may be the
+            // last copy.
             if self.inbound.incoming.has(*id, content) || self.may_have(*id, content)? {
                 return Ok(true);
             }
@@ -124,6 +126,7 @@ impl Engine {
         Ok(is_staged
             || !is_known
             || self.disk.history.has(content)
+            // A version of a service's large file may exist only as patches, from which it can be computed.
             || self.disk.history.patches().has(content))
     }
 
@@ -131,6 +134,7 @@ impl Engine {
     fn may_have(&self, id: FileId, content: ContentId) -> Result<bool, Fatal> {
         let Some(local) = self.row_of(id)? else { return Ok(false) };
         let Some(row) = self.row(local)? else { return Ok(false) };
+        // The hash of an unread file is unknown, so it may be this very content.
         let is_unread = row.seen.as_ref().is_some_and(|seen| seen.body.is_none());
         // While work is pending for the row, such as a look or a rename, the disk may have other bytes than the row
         // says. If those are the last copy, a denial would get the file reverted or deleted on all nodes. The wait for
@@ -189,11 +193,14 @@ impl Engine {
     fn keep_local_version(&mut self, id: FileId) -> Result<bool, Fatal> {
         let Some(local) = self.row_of(id)? else { return Ok(false) };
         let Some(mut row) = self.row(local)? else { return Ok(false) };
+        // Without a base, this disk has no version in common with the log to go back to.
         let (Some(base), Some(record)) = (&mut row.base, self.index.record(id)?) else {
             return Ok(false);
         };
-        // The file is gone here, or has become unread since the search began. If it stays unread, `may_have` keeps the
-        // content out of the next search.
+        // A file that is gone has no version to send. An unread one has changed since the search began, and may be the
+        // lost content itself. The caller then waits, and `may_have` keeps the content out of further searches until
+        // the file is read. From `LAST_ROUNDS` on, the caller deletes it from the log instead. Bytes here that differ
+        // from the base outlive that: an edit beats a deletion, so they are sent as a new file.
         if row.seen.as_ref().is_none_or(|seen| seen.body.is_none()) {
             return Ok(false);
         }

@@ -106,6 +106,7 @@ impl Engine {
             rows.extend(self.row_of(file)?);
         }
         for id in rows {
+            // The directory may have a pending change too, and would then wait for itself.
             if id != directory
                 && self.rows().is_within(id, directory)?
                 && let Some(file) = self.behind(id)?
@@ -117,7 +118,8 @@ impl Engine {
     }
 
     /// The file of a row, if the log has deleted, moved or changed it and work is pending for it. So nothing waits for
-    /// a file that stays as it is, such as an ignored one. A change of attributes alone does not count.
+    /// a file that stays as it is, such as an ignored one. A change of attributes alone does not count, since it
+    /// removes no bytes from the directory. So a directory does not wait here for a `chmod` of one of its files.
     fn behind(&self, id: LocalId) -> Result<Option<FileId>, Fatal> {
         // A file that is gone from the disk shows nothing, and the log has no change for one without a base.
         let Some(base) = self.row(id)?.filter(|row| row.seen.is_some()).and_then(|row| row.base)

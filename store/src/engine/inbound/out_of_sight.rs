@@ -75,9 +75,11 @@ impl Engine {
             names.extend(self.row(id)?.map(|row| (row.parent, row.name)));
         }
         for (parent, name) in names {
-            // The files directly in quarantine are examined by its sweep. A name without a row needs the watcher.
+            // The files directly in quarantine are examined by its sweep.
             if parent != LocalId::QUARANTINE
+                // A name in the folder is left to the watcher, which sees it and can read its content.
                 && self.rows().is_within(parent, LocalId::QUARANTINE)?
+                // A name without a row is a new entry, which only the watcher can report.
                 && let Some((id, row)) = self.row_at(parent, &name)?
             {
                 self.answer_look(id, &row)?;
@@ -97,7 +99,7 @@ impl Engine {
                 self.vanished(id)
             }
             // A directory has no content to read, so its metadata and attributes are the whole answer. Its `body` is
-            // missing while it counts as unread.
+            // missing while it counts as unread, and this arm supplies it. With a `body`, it goes to the last arm.
             Found::Present(now) if row.is_seen_directory() && seen.body.is_none() => {
                 let seen =
                     self.seen_again(row.parent, &row.name, now, Some(Body::Directory), seen)?;

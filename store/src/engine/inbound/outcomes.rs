@@ -208,8 +208,10 @@ impl Engine {
         facts: &DiskFacts,
         file: FileId,
     ) -> Result<(), Fatal> {
-        // If this new file is an edit that came back from quarantine, the log has now been told so.
+        // If this file is an edit that came back from quarantine, the log has now been told so. A note that stayed
+        // would list the conflict again if the file were sent as new once more.
         if let Some(seen) = &row.seen
+            // Only the creation of a file carries the note. A row with a base has sent an edit, so its note is unsent.
             && row.base.is_none()
         {
             self.inbound.carried.forget_late(&seen.stat);
@@ -269,8 +271,8 @@ impl Engine {
         if let Some(former) = former.filter(|former| former.id != file)
             && self.index.record(former.id)?.is_some()
         {
-            // The edit became a file of its own, and no row stands for the former one now, so that has to be placed
-            // anew. `set_row` below would queue it too.
+            // The edit became a file of its own, and no row stands for the former one now. If the log still has that,
+            // it has to be placed anew. This is only defensive: `set_row` below would queue it too.
             self.inbound.unplaced.insert(former.id);
         }
         self.inbound.unplaced.remove(file);
@@ -299,8 +301,10 @@ impl Engine {
         let Some(first) = self.row(first)?.filter(|first| first.seen.is_some()) else {
             return Ok(false);
         };
-        // The disk is asked, because a user may just have moved that file here, for example to keep a conflict copy.
         let is_there = self.place_of(&first)? == place_in_log(record)
+            // A user may just have moved that file here, for example to keep a conflict copy. The only copy would then
+            // go to quarantine. After a failed look the row is believed. Otherwise `link_to` would take its base away,
+            // and a file that stands in the right place would be sent as new.
             && self.look(first.parent, &first.name).may_exist();
         // The rows are compared: below a duplicate directory, the place in terms of the log is the same.
         Ok(is_there
@@ -311,7 +315,8 @@ impl Engine {
     }
 
     /// Moves a duplicate row to quarantine, from where the sweep moves its entries into the row that stands for the
-    /// file. It does not wait if the move is not possible now.
+    /// file. If the move is not possible now, the stored row keeps its former base, and is compared again like any
+    /// landed row.
     fn dissolve(&mut self, id: LocalId, row: Placed) -> Result<(), Fatal> {
         or_waits(self.evict(id, row)).map(drop)
     }

@@ -128,7 +128,9 @@ impl Engine {
             return Ok(false);
         }
         let agreed = self.agreed(id)?;
-        // What a power outage may have damaged is no edit of any version, so its base proves nothing.
+        // What a power outage may have damaged is no edit of any version, so its base proves nothing. A row is
+        // found through its base, so `None` differs from that, and the file counts as outdated until it is judged.
+        // Otherwise `wait` could succeed while the folder has torn bytes.
         let agreed = if self.lifecycle.suspects.contains(&id) { None } else { agreed };
         // If the base is the log's version, the change was made on top of it, and the folder has shown that entry.
         Ok(agreed.map(|agreed| agreed.view) != row.base.map(|base| base.view))

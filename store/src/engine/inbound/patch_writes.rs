@@ -126,7 +126,8 @@ pub(super) fn open_quietly(
     expected: &Stat,
     link: &Scratch,
 ) -> Option<File> {
-    // A file that has changed may hold a user's edit, and is not the version that the patch starts from.
+    // A file that has changed may hold a user's edit, and is not the version that the patch starts from. A failed
+    // look cannot rule that out.
     if !dir.look(name).is_surely(|now| now.same_to_ctime(expected)) {
         return None;
     }
@@ -151,6 +152,7 @@ pub(super) fn write_in_place(
     to: &OpenVersion,
 ) -> Result<Stat, PatchError> {
     store.write_version(dir, file, Some(from.version), to.version)?;
+    // The row takes this for the written version. After the slow sync, it might include a user's write.
     let stat = file.stat()?;
     file.sync_data()?;
     Ok(stat)
@@ -183,6 +185,7 @@ fn copy_of(live: &LiveFile, to: &File) -> bool {
         !Reading::Copy.beats_clone(live.size(), clone_time)
     });
     let is_made = is_cloned
+        // The copy skips spans of zeros, so the bytes of a dropped or failed clone must go first.
         || (to.resize(0).is_ok() && copy(live.file(), to, live.size(), Holes::Spans).is_ok());
     is_made && live.look().is_ok()
 }

@@ -108,7 +108,8 @@ impl Engine {
         };
         let Some(to) = store.open_version(content) else {
             // Only a content that is named by a tree of hashes can come as a patch, and none is needed if the whole
-            // file is in staging.
+            // file is in staging. A failed look counts as absent, as in `stage_file`: that could not take the file
+            // either, and would go on to the patch.
             // RACE: the patch may arrive at any moment. If the caller went on and found it at a second look, it would
             // copy the whole file. So the patch is requested here, and the file waits.
             let is_missing = content.is_tree() && !self.look_in_staging(content).surely_exists();
@@ -377,7 +378,8 @@ impl Engine {
         if !self.side_files_of(&dir, &row.name).is_empty() {
             return Ok(Some(false));
         }
-        // A running job counts only if the file has not changed since the job began.
+        // A running job counts only if the file has not changed since the job began. Its verdict could otherwise miss
+        // a user's write, which would be replaced without being set aside.
         let begun = self
             .inbound
             .patch_writes

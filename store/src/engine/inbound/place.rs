@@ -371,8 +371,8 @@ impl Engine {
         }
     }
 
-    /// Whether the log has moved an unread row out of a directory that is in quarantine. The watcher cannot read it there,
-    /// and that directory may be waiting for it to leave.
+    /// Whether the log has moved an unread row out of a directory that is in quarantine. The watcher cannot read it
+    /// there, and that directory may be waiting for it to leave.
     fn leaves_quarantine_unread(&self, row: &Placed, record: &Record) -> Result<bool, Fatal> {
         // A row that is read can be compared where it is, and is moved by the ordinary steps.
         Ok(row.seen.as_ref().is_some_and(|seen| seen.body.is_none())
@@ -447,6 +447,7 @@ impl Engine {
         // kept, and the change of the other name is sent as an edit. Directories are left out, since their link count
         // is above 1 without any second name.
         Ok((self.fence_around(&row)?.is_some() || self.own_directory(local)?.is_some())
+            // A failed look counts as no link. `set_attributes` then looks again, and waits if that fails too.
             && self.dir(row.parent).is_ok_and(|dir| {
                 dir.look(&row.name).is_surely(|stat| stat.kind != Kind::Directory && stat.nlink > 1)
             }))
@@ -458,7 +459,8 @@ impl Engine {
         let mut at = id;
         let top = loop {
             if let Some(local) = self.row_of(at)?
-                // A row without `seen` is of a directory that was deleted here, and nothing can be put into that.
+                // A row without `seen` is of a directory that was deleted here, and nothing can be put into that. The
+                // folder itself has no record from which it could be made, so the search must end there.
                 && (local == LocalId::ROOT || self.seen_stat(local)?.is_some())
             {
                 break local;
@@ -522,6 +524,7 @@ impl Engine {
     /// Removes a deleted directory from `parent`. Only rmdir(2) is used, so entries that the log does not know survive.
     fn take_away_directory(&mut self, local: LocalId, row: Placed, parent: &Dir) -> Placing<()> {
         match self.remove_directory(local, parent, &row.name)? {
+            // If it is `Absent`, a user has removed or moved it first. The name is free, as the log wants.
             Ok(()) | Err(FolderError::Absent(_)) => {
                 self.children_vanish(local)?;
                 self.set_row(local, None)?;

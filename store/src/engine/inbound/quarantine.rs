@@ -240,7 +240,8 @@ impl Engine {
             return Ok(());
         }
         if row.base.is_none() && !self.has_scanned() {
-            // The scan may still find which file of the log it was.
+            // The scan may still find which file of the log it was. Judged without a base, it could return to the
+            // folder as a needless copy.
             return Ok(());
         }
         let now = match self.disk.quarantine.look(&row.name).known() {
@@ -606,7 +607,8 @@ impl Engine {
             Some(base) => self.row_of(base.id)?,
             None => None,
         };
-        // It still stands for its file and waits for its name, so placing brings it back whole.
+        // It still stands for its file and waits for its name, so placing brings it back whole. `is_displaced` is only
+        // defensive: `row_of` never gives a displaced row.
         if into == Some(id) && !row.is_displaced() {
             return Ok(());
         }

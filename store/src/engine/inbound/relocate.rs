@@ -204,7 +204,8 @@ impl Engine {
                 why.is_undecided()
                     || matches!(why, WaitReason::DirectoryFirst | WaitReason::Blocked(_))
             });
-            // Without a file there is nothing to move, and a local change goes to the log from where it was made.
+            // Without a file there is nothing to move. A local change (`is_ahead`) goes to the log from where it was
+            // made: an eviction would forget an unsent rename.
             if !has_failed || row.seen.is_none() || self.pending.is_ahead(id) {
                 continue;
             }

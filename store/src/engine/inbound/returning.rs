@@ -104,7 +104,8 @@ impl Engine {
         // newer version. A file of unknown origin is not known to be an edit, so it never takes the plain name.
         let keeps_name = file.is_some() && self.home_in_log(&row)?.directory().is_none();
         // This is remembered so that the log lists the new file as a conflict of the old one, which it can from this
-        // level on. It is saved before the move, in case of a kill.
+        // level on. It is saved before the move, in case of a kill. Only a regular file is noted: a directory or
+        // symlink returns as a plain new entry.
         if let Some((file, seen)) = file.zip(row.seen.as_ref())
             && seen.stat.kind == Kind::File
             && self.index.level() >= Level::RULES
@@ -120,7 +121,8 @@ impl Engine {
         };
         // A mount follows the file into the folder, so its program goes on saving to the copy. The status has to say
         // so. A file from the history was saved through such a mount already. For a replaced version, `shows_file` says
-        // that a bind mount still shows this inode.
+        // that a bind mount still shows this inode. A file that was only moved out of the way (not `is_displaced`) is
+        // no old version, which is what the notice and the watch of a save are for.
         if let Some(seen) = &row.seen
             && (is_from_history || (row.is_displaced() && self.mounts.shows_file(&seen.stat)))
         {
@@ -170,7 +172,8 @@ impl Engine {
         let properties = self.properties(&missing.attributes).map_err(WaitReason::from)?;
         let mut former = missing.attributes.clone();
         if self.disk.owners.rule != OwnerRule::Keep {
-            // This host does not apply the log's owners, so they have no part in the comparison below.
+            // This host does not apply the log's owners, so the directory here may well have another one. Comparing
+            // them below would reject it, and make a needless conflict copy of the directory.
             former.owner = None;
         }
         let copy_names = self.copy_names(&above.path, &missing.name, true);
@@ -198,7 +201,7 @@ impl Engine {
             let seen = there.row.map_or(Ok(None), |id| self.row(id))?.and_then(|row| row.seen);
             let is_as_private = match seen {
                 Some(seen) => seen.attributes().shows_no_more_than(&former),
-                // An ignored directory has no row, so only its mode is known.
+                // An ignored directory has no row, so only its mode is known. Another mode might let more users in.
                 None => mode == properties.mode,
             };
             if is_as_private {

@@ -53,6 +53,8 @@ impl Spool {
         data: &[u8],
         dir: impl FnOnce() -> Result<Dir, FolderError>,
     ) -> io::Result<()> {
+        // Without extents, all segments are closed. If they still counted, the spool would refuse contents for good
+        // once it had made `SEGMENTS_MAX` of them.
         if self.extents.is_empty() {
             self.segment_count = 0;
         }

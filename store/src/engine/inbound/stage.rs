@@ -51,9 +51,10 @@ impl Engine {
         }
         self.inbound.incoming.remove(id);
         let has_room = self.inbound.incoming.has_room_for(data);
-        // A start places nothing until it has read the log, so very many contents may pile up. A live node places its
-        // backlog before it applies more entries, so little exceeds the memory, and that is stashed. Placing takes such
-        // a copy, or `release_superseded` does if a newer version comes first.
+        // The spool only saves time. A start (not `is_live`) places nothing until it has read the log, so very many
+        // contents may exceed the memory, and a file for each would be slow. A live node places its backlog before it
+        // applies more entries, so few do, and those are stashed. Placing takes such a copy, or `release_superseded`
+        // does if a newer version comes first.
         if !has_room && !self.is_live() && self.spool_incoming(id, *content, data) {
             return Ok(());
         }
@@ -68,10 +69,11 @@ impl Engine {
     }
 
     /// Keeps one of very many small contents in the spool until its file is placed. Returns whether the spool has taken
-    /// it. During the start after a power outage it takes none: the entries may be the only copies of files that the
-    /// disk has lost, and what exceeds the memory is stashed instead.
+    /// it. If not, the caller keeps it in memory or stashes it.
     pub(super) fn spool_incoming(&mut self, id: FileId, content: ContentId, data: &[u8]) -> bool {
         self.inbound.incoming.remove(id);
+        // During the start after a power outage, the entries may have the only copies of files that the disk has lost.
+        // Avoiding the spool then is only cautious, since the log keeps its entries until the spool is empty.
         !self.is_in_doubt()
             && self
                 .inbound
@@ -363,7 +365,8 @@ impl Engine {
         if content.is_tree() && !self.look_in_staging(content).surely_exists() {
             self.stage_patched(id, record, content, size)?;
         }
-        // An equal file has taken the copy in staging. While that is there it goes first, so that it is not left over.
+        // Several files wait for these bytes, and the first takes the copy out of staging. `repeated` saves the others
+        // a fetch each. It is used only once that copy is gone, or no file would take the copy.
         if let Some(bytes) = self.inbound.repeated.get(content)
             && !self.look_in_staging(content).surely_exists()
         {

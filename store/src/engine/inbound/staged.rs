@@ -62,6 +62,8 @@ pub(in crate::engine) fn staged_file_name(
     content: Option<ContentId>,
 ) -> Name {
     let hash: String = content.map_or_else(String::new, |content| content.to_string());
+    // `recover_staged` compares exactly 16 digits. With another number, it could take an unplaced version for an edit.
+    // The dash stands in where there is no content, and matches no hash.
     let short = hash.get(..16).unwrap_or("-");
     Name::made(format!("{id}.{}.{short}", record.changed))
 }

@@ -233,13 +233,15 @@ impl Stuck {
     }
 
     /// Whether a file that came before this one waits for another, large file. Files that wait for their own content do
-    /// not count: the caller asks `order.coming_in` about those.
+    /// not count: the caller asks `order.coming_in` about those. Nor do `others`: an error may last for ever, and
+    /// strict changes have their own queue.
     pub(in crate::engine) fn is_any_held_up_before(&self, id: FileId) -> bool {
         let place = self.place_of(id);
         [&self.together, &self.later].iter().any(|queue| queue.range(..place).next().is_some())
     }
 
-    /// The last file before this one that holds up a git repository.
+    /// The last file before this one that holds up a git repository. Any earlier one makes this file wait, or a ref
+    /// could appear before its objects; the nearest is named. Later ones may be waiting for this one.
     pub(in crate::engine) fn held_up_in(&self, repository: FileId, id: FileId) -> Option<FileId> {
         let mut earlier =
             self.in_repositories.range((repository, 0)..(repository, self.place_of(id)));

@@ -83,14 +83,15 @@ impl Engine {
     /// Waits before another node's new directory takes a name between the two renames of a swap on this host: the
     /// second rename would fail, or with `mv` go into that directory.
     pub(super) fn await_swap(&self, parent: LocalId, record: &Record) -> Placing<()> {
-        // The wait has a time limit, because most renames have no second one. It ends earlier once a row has the name:
-        // the gap is closed then, and the two directories are dealt with like any others at one name.
+        // Only a directory waits. The log takes the name from no other kind (`fills_gap`), so a file keeps it anyway.
         if record.body == Body::Directory
+            // The wait has a time limit, because most renames have no second one.
             && self
                 .inbound
                 .swaps
                 .vacated_ms(parent, &record.name)
                 .is_some_and(|ms| self.clock.now_ms < ms + VACANT_MS)
+            // Once a row has the name, the gap is closed. The two directories are then like any others at one name.
             && self.row_at(parent, &record.name)?.is_none()
         {
             return Err(WaitReason::NameVacated.into());
@@ -166,13 +167,17 @@ impl Engine {
         {
             return Ok(None);
         }
-        // With a base, the directory at the name is one that the log has deleted. The rule `follow` decides about its
-        // ignored files. A merge would also part them from their pins, by which this host keeps them ignored after
-        // their rule has gone. `has_pins` is true for any pin on this host, not only for one in this directory.
+        // With a base, the directory at the name is one that the log has deleted: a former release, not a new `mkdir`.
         let stays_apart = there.base.is_some()
-            && (self.sightings.ignoring.has_pins() || self.holds_only_ignored(other, &there)?);
+            // A *pin* keeps a name ignored after its rule has gone. A merge would part such a file from its pin, and it
+            // would be sent. `has_pins` is true for any pin on this host, not only for one in this directory.
+            && (self.sightings.ignoring.has_pins()
+                // The admin's rule `follow` says which ignored entries of a replaced directory the new one gets. A
+                // merge would move all of them into it, even under `follow=none`.
+                || self.holds_only_ignored(other, &there)?);
         // What a power outage has left is recognised only in its own directory. `Superseded` marks it as not to be
-        // sent. In the successor, its entries could pass for a user's new files.
+        // sent. In the successor, its entries could pass for a user's new files. Other causes give that state too, such
+        // as the adoption of an old folder, so `outage` limits this exception to the recovery from an outage.
         let is_left_by_outage =
             self.lifecycle.outage.is_some() && there.state() == RowState::Superseded;
         let fit =

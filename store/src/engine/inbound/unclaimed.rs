@@ -70,6 +70,7 @@ impl Engine {
             Some(ids) => {
                 let size = ids.size;
                 // Equal bytes can have two ids, a SHA-256 and the root of a tree. The one that the log knows counts.
+                // Under the other, an unedited old version would pass for an edit and return to the folder.
                 let known =
                     ids.find(|content| self.is_content_known(&Body::File { size, content }))?;
                 Some(Body::File { size, content: known.unwrap_or(ids.sha256.into_id()) })

@@ -44,10 +44,11 @@ pub(in crate::engine) enum WaitReason {
     Patching,
     /// This earlier large file, or a change that waits for one, so that changes appear in the order of the log.
     Later(FileId),
-    /// A large file that it leads to, as a symlink does, or that belongs to the same git repository. Placed first, it
-    /// would point at something that is missing. A deletion or rename also waits for a large file that takes over its
-    /// name, and a deletion for a link that still leads to it. The awaited file is the one named here, or below it. In
-    /// the last case that is the link.
+    /// A large file that is still on its way. There are three cases:
+    /// - The waiting file leads to it, as a symlink does, or belongs to the same git repository. Placed first, it would
+    ///   point at something that is missing. The large file is the one named here, or below it.
+    /// - The large file takes over the name of a deleted or renamed file. That name would be missing meanwhile.
+    /// - The link named here waits for its new target, and still leads to a deleted file. It would lead nowhere.
     BehindLargeFile(FileId),
     /// This earlier file, because the rule `order=strict` applies to it.
     StrictOrder(FileId),

@@ -136,7 +136,8 @@ impl Engine {
     /// Starts the search for versions displaced after an entry, and stores that it is owed.
     fn search_versions_after(&mut self, after: Index) -> Result<(), Fatal> {
         let backfill = &mut self.keeping.backfill;
-        // A search that is under way must not be narrowed. The versions that it has yet to reach would never be
+        // After a finished search (`Done`) the former bound is obsolete, and would have old rows searched again. A
+        // search that is under way may only be widened, or the versions that it has yet to reach would never be
         // fetched.
         if backfill.versions == Pass::Done || after < backfill.missed_after {
             backfill.missed_after = after;
@@ -205,11 +206,13 @@ impl Engine {
         }
     }
 
-    /// Whether a returning node has missed a version. One that is still in its folder goes to the history from there.
-    /// One that it displaced itself was not missed by being away. A program here overwrote or deleted it, and a node
-    /// never fetches those versions back: the other nodes keep them.
+    /// Whether a returning node has missed a version by being away.
     fn has_missed(&self, old: &HistoryRow) -> Result<bool, Fatal> {
+        // A version that is still in the folder goes to the history from there, so a fetch would be wasted.
         let is_here = self.base_of(old.file)?.is_some_and(|base| base.view.body == old.body);
+        // A large version that a program here overwrote or deleted is kept only by the other nodes, also if this one
+        // was never away. Its absence is no gap in this history. Fetching it would only cost a transfer, and raise the
+        // alarm meanwhile.
         Ok(old.displaced_by != self.me && !is_here)
     }
 

@@ -100,7 +100,8 @@ impl Engine {
         if self.index.snapshots().all().iter().any(|snapshot| snapshot.kind == SnapshotKind::Held) {
             self.keeping.audit_again();
         }
-        // A new snapshot with `--copy` needs copies of all current files.
+        // A new snapshot with `--copy` needs copies of all current files. `audit.copied` is the newest one for which a
+        // pass has begun. Without the comparison, each change of the snapshots would cost a pass over all files.
         let newest = self.index.snapshots().newest_copied();
         if newest > self.keeping.audit.copied {
             self.keeping.audit_again();

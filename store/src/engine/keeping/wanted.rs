@@ -16,7 +16,8 @@ use crate::contents::FetchFailure;
 /// Small contents that are fetched at a time. A large one counts as many: files of the folder must not wait behind them.
 const FETCHING_MAX: usize = 256;
 const LARGE_WEIGHT: usize = 64;
-/// The first pause before contents are tried again. It doubles up to the longest, and grows with their number.
+/// The first pause before contents are tried again. It doubles up to the longest, and grows with their number,
+/// so that many lacking contents do not keep the peers busy with requests.
 const PAUSE_MS_MIN: u64 = 500;
 const PAUSE_MS_MAX: u64 = 30_000;
 const PAUSE_MS_EACH: u64 = 10;
@@ -144,6 +145,7 @@ impl WantedContents {
 
     /// When there is work; 0 for the next tick.
     pub(super) fn due_ms(&self) -> Option<u64> {
+        // The ticks also look for fetches that have failed or were ended elsewhere, which would keep their places.
         let is_idle =
             self.queue.is_empty() && self.fetching.is_empty() && self.unchecked.is_empty();
         if is_idle { (!self.resting.is_empty()).then_some(self.rest_ends_ms) } else { Some(0) }
@@ -183,6 +185,7 @@ impl WantedContents {
                     gap.lost += 1;
                 }
                 Some((FetchFailure::NoSpace | FetchFailure::Disk, 2..)) => gap.refused += 1,
+                // Other failures, such as an unreachable or busy peer, may pass by themselves.
                 _ => {}
             }
         }

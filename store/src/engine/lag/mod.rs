@@ -98,7 +98,8 @@ impl Lags {
             let is_own = own_since_ms.is_some();
             if std::mem::replace(&mut service.is_own, is_own) != is_own {
                 // A writer and a standby measure different things: rows that were unsent in an earlier turn would give
-                // the next one a false lag. `timeline` and `lacking` stay, since they follow the log in either role.
+                // the next one a false lag, and the former verdict would keep a lag below the limit a problem.
+                // `timeline` and `lacking` stay, since they follow the log in either role.
                 service.unsent = Oldest::default();
                 service.verdict = LagVerdict::default();
             }

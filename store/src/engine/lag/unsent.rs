@@ -74,6 +74,7 @@ impl Lags {
     ) -> Result<bool, Fatal> {
         let paths = view.paths_of_row(id)?;
         let mut is_noted = false;
+        // On a standby (not `is_own`), a local change is not the service's, and a takeover would lose nothing by it.
         for service in self.at(&paths).filter(|service| service.is_own) {
             service.unsent.insert(id, since_ms);
             is_noted = true;

@@ -79,7 +79,8 @@ impl Engine {
                 unread.push(point);
             }
         }
-        // A walk may be on its way through a directory that has just become readable. `narrow_to` returns whether the
+        // A walk may be on its way through a directory that has just become readable. If the adoption ended there
+        // now, the outdated files that the walk finds next would be sent as edits. `narrow_to` returns whether the
         // adoption goes on for any path.
         Ok(!self.deletions.held.is_walking()
             && self.lifecycle.adoption.as_mut().is_some_and(|adoption| !adoption.narrow_to(unread)))
@@ -216,12 +217,15 @@ impl Engine {
         if let Some(base) = &row.base {
             return Ok(base.view.body != *body);
         }
-        // Only a file that was read for the adoption (`may_be_known`), and whose bytes the log has nowhere, has to be
-        // transferred at once. After false, the row keeps the hash and is compared as usual, so an edit is still sent.
+        // After true, the caller drops the hash, and the file is read again for a real offer. After false, the row
+        // keeps the hash and is compared as usual, so an edit is still sent.
         let seen = row.seen.clone().map(|seen| Seen { body: Some(body.clone()), ..seen });
-        // One that `recognise` finds outdated is replaced or removed, so other nodes need not copy it either.
+        // `may_be_known` is false if the adoption has ended meanwhile, or if the file was hashed in the directory of
+        // another writer. The test prevents no harm: it only lets such a file keep its hash.
         Ok(self.may_be_known(id, row)?
+            // Other nodes probably have these bytes, and an offer without the hash would make them copy the file.
             && !self.is_content_known(body)?
+            // An outdated file is replaced or removed, so other nodes need not copy it either.
             && self.recognise(id, &Placed { seen, ..row.clone() })?.is_none())
     }
 

@@ -108,9 +108,12 @@ pub(in crate::engine) fn note(
     write_note(index, AdoptionNote { claim, since, rule })
 }
 
-/// Stores the operator's decision about an adoption that waits for one. A decision that was made already stays.
+/// Stores the operator's decision about an adoption that waits for one. Each start passes its own flag.
 pub(in crate::engine) fn decide(index: &IndexDb, rule: ExistingFilesPolicy) -> Result<(), Fatal> {
     match under_way(index)? {
+        // A rule other than `Ask` stays. Otherwise a restart without the flag would ask again, and a leftover
+        // `--discard-local` would move the unsent edits out of a former folder, whose rule is `Merge`. The second test
+        // only saves a write.
         Some(Adoption { note, .. })
             if note.rule == ExistingFilesPolicy::Ask && note.rule != rule =>
         {
@@ -175,7 +178,7 @@ impl Adoption {
     }
 
     /// Whether a file has not changed in any way since the adoption began. Its change time decides, which no program
-    /// can set.
+    /// can set. An equal time counts as a change, since an edit that passed for old could be removed or discarded.
     pub(super) fn is_old(&self, stat: &Stat) -> bool {
         stat.ctime < self.note.since
     }

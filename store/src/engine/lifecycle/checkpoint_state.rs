@@ -24,7 +24,7 @@ const ROUNDS_MAX: u8 = 3;
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Unsynced {
     pub(super) rows: BTreeSet<LocalId>,
-    /// Sync the whole folder: there are too many rows, or files without a row.
+    /// Sync the whole folder: there are files without a row, or so many rows that one `syncfs` is cheaper.
     pub(super) whole: bool,
 }
 
@@ -83,7 +83,9 @@ pub(in crate::engine) struct CheckpointState {
     /// Whether all damage of a power outage was repaired when this checkpoint began. A later repair is not part of its
     /// sync, so another outage could undo it.
     pub(super) settles_outage: bool,
-    /// Whether all existing files were adopted when this checkpoint began.
+    /// Whether the *adoption* was complete when this checkpoint began: all files from before the join were matched with
+    /// the log. It ends only with the checkpoint, so that a start after an earlier crash adopts them again, and does
+    /// not send outdated ones as edits.
     pub(super) ends_adoption: bool,
     /// When a part of the engine wants the next one, if that is sooner than usual.
     pub(super) wanted_ms: Option<u64>,

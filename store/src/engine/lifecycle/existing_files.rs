@@ -37,7 +37,8 @@ impl Engine {
         let has_found_any = self.pending.awaiting_operator_count() > 0;
         match self.existing_files_policy() {
             ExistingFilesPolicy::Ask => has_found_any || !self.has_adopted(),
-            // Only files that could not be moved out wait here.
+            // The operator has decided, and files are moved out as they are found, so the end of the comparison is not
+            // awaited. Only files that could not be moved out wait here.
             ExistingFilesPolicy::Discard => has_found_any,
             ExistingFilesPolicy::Merge => false,
         }
@@ -76,7 +77,8 @@ impl Engine {
         let is_directory = seen.body.as_ref() == Some(&Body::Directory);
         match self.existing_files_policy() {
             ExistingFilesPolicy::Merge => Ok(false),
-            // A directory has no content of its own; its files are asked about. An empty one is sent unasked.
+            // A directory has no content of its own; its files are asked about. Asking about it too would stop the node
+            // for a mere empty directory, which is sent unasked instead.
             ExistingFilesPolicy::Ask if is_directory => Ok(false),
             ExistingFilesPolicy::Ask => {
                 self.pending.await_operator(id);

@@ -41,7 +41,8 @@ impl Engine {
         for name in names_in(&self.disk.staging)? {
             let text = String::from_utf8_lossy(name.as_bytes()).into_owned();
             if text.starts_with("c.") || text.starts_with("t.") {
-                // A file of the content worker, which has verified complete ones.
+                // Neither is a displaced edit. `contents::staging::recover` verifies the complete contents, and removes
+                // or sets aside the temporary files. A complete one is noted, so that it goes when nothing needs it.
                 if let Some(content) = content_of_whole(&name) {
                     self.contents.staging_gc.found(content);
                 }
@@ -66,9 +67,13 @@ impl Engine {
     /// Moves a file to quarantine if its row is there already: the run ended between the two.
     fn finish_quarantining(&mut self, name: &Name, stat: &Stat) -> Result<bool, Fatal> {
         let Some(id) = self.tables()?.of_inode(stat.ino)? else { return Ok(false) };
+        // `quarantine_it` writes a displaced row before it moves the file. A row in the folder may have this inode too,
+        // but has no name in quarantine: no sweep would find the file under it.
         let Some(row) = self.row(id)?.filter(Placed::is_displaced) else { return Ok(false) };
         // Inode numbers are reused. Under the row of another file, this one would be compared with the wrong base.
         Ok(row.seen.is_some_and(|seen| seen.stat.same_inode(stat))
+            // If the move fails, the caller examines the file like one without a row. Otherwise a possible edit would
+            // stay in staging unnoticed.
             && self.disk.staging.rename_no_replace(name, &self.disk.quarantine, &row.name).is_ok())
     }
 
@@ -167,6 +172,8 @@ impl Engine {
         let found = ids.find(|content| {
             let is_named = content.to_string().get(..16) == Some(named);
             let body = Body::File { size: ids.size, content };
+            // Under its SHA-256, a version that the log has by its tree id would differ from its base, and pass for an
+            // edit. The SHA-256 needs no look-up, since it is the result anyway.
             Ok::<_, Fatal>(is_named || (content.is_tree() && self.is_content_known(&body)?))
         })?;
         Ok(Some(found.unwrap_or(ids.sha256.into_id())))

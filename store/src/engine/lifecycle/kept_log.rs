@@ -64,8 +64,9 @@ impl Engine {
         // receiver.
         let through = self.lifecycle.catchup.held_after().map_or(durable, |held| held.min(durable));
         let release = match self.lifecycle.kept_log.common_to(&peers) {
-            // The entries that a member lacks are kept as far as there is room, but not while the log still has
-            // contents that an admin has ordered to be erased.
+            // The entries that a member lacks are kept as far as there is room. If all members have reached `through`,
+            // there are none; that test only saves a message to the log for each of their reports. During an erasure
+            // none are kept, or an absent member would keep the contents on this disk that an admin wants gone.
             Some(lacked_after) if lacked_after < through && !self.is_erasing_log() => {
                 Release { through, lacked_after, kept_bytes_max: room_for_log(self.free_bytes()) }
             }

@@ -45,7 +45,8 @@ pub(in crate::engine) fn was_set_aside(state: &StateDir) -> Result<bool, FolderE
 
 /// Whether the former state is one that an engine has worked with, so that the state directory is not a new one. An
 /// engine begins by creating a journal. If so, the node still has its *pins*, the names that stay ignored without a
-/// rule. If not, the start assumes that they are lost, which is the cautious side.
+/// rule: their file is in the state directory, and is not moved aside. If not, the start assumes that they are lost,
+/// and withholds the files that may have had one. Otherwise it could send a file that was to stay on this host.
 pub(in crate::engine) fn has_used_state(state: &StateDir) -> Result<bool, FolderError> {
     let kept = state
         .dir()?
@@ -71,7 +72,8 @@ fn set_aside_by_steps(
         // Without `KEPT` there is nothing that they could replace.
         return former.iter().try_for_each(|name| root.unlink(name));
     }
-    // With `MOVING` there, an earlier call was interrupted and has to be completed.
+    // Without files there is nothing to move, and an empty directory would pass for a former state. But with `MOVING`
+    // there, an earlier call was interrupted after its last file, and has to be completed.
     if former.is_empty() && !has(&lost, MOVING)? {
         return Ok(());
     }
@@ -82,7 +84,8 @@ fn set_aside_by_steps(
     for name in former {
         step()?;
         if into.look(&name).known()?.is_some() {
-            // A power outage undid a part of an earlier move.
+            // A power outage undid a part of an earlier move, and left the file under both names. The rename does not
+            // replace, so it would fail at every call. Nothing is lost, since the name in `root` moves here next.
             into.unlink(&name)?;
         }
         root.rename_no_replace(&name, &into, &name)?;

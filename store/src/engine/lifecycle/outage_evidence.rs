@@ -129,6 +129,9 @@ impl Engine {
 
     /// Whether a file has another place or other attributes than its base, under the same modification time. With the
     /// time of an older version it may be a user's copy of that, which brings its own mode.
+    ///
+    /// A `chmod` (the attributes) or a rename (the place) moves the change time and leaves torn bytes torn. If either
+    /// were missed, that late time would pass for a save, and the torn bytes would be sent to all nodes.
     fn has_other_metadata(&self, row: &Placed, seen: &Seen) -> Result<bool, Fatal> {
         let Some(Base { view, .. }) = &row.base else { return Ok(false) };
         let attributes = seen.attributes();
@@ -194,6 +197,8 @@ impl Engine {
         };
         let Some(now) = self.index.record(base.id)?.map(FileState::from) else { return Ok(false) };
         let states = self.index.ended_under(now.parent, &now.name, span.since, STATES_MAX)?;
+        // These states had the same name. One of the same file, version (`made`) and attributes gives the same row. Any
+        // other would have left a row that differs, and counting it would let a user's later change pass for damage.
         Ok(states.iter().any(|(file, state)| {
             *file == base.id && state.made == now.made && state.attributes == now.attributes
         }))

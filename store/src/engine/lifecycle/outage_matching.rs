@@ -49,8 +49,9 @@ pub(super) struct OutageSpan {
 impl OutageSpan {
     /// Whether the daemon may have put an entry of the disk at its name before the outage.
     fn covers(&self, stat: &Stat, placement: Placement) -> bool {
-        // A new entry in a directory sets both of its times, and says nothing about when the directory got its name.
-        // Then its birth time has to do, if the file system has one.
+        // A new entry in a directory sets both of its times, and says nothing about when the directory got its name. By
+        // its change time, a leftover in which a user has since made a file would pass for that user's, and be sent.
+        // So its birth time has to do, if the file system has one. Equal times of a file show a write, which counts.
         let has_new_entries = stat.kind == Kind::Directory
             && stat.ctime == stat.mtime
             && stat.btime != Time::default();
@@ -72,7 +73,8 @@ pub(super) struct LoggedFile {
 }
 
 impl LoggedFile {
-    /// Whether an entry of the disk may be what an outage has left of this state. An outage makes no file longer.
+    /// Whether an entry of the disk may be what an outage has left of this state. An outage makes no file longer. So a
+    /// longer file, or one with another modification time, may be a user's unsent edit, which a match would replace.
     pub(super) fn explains(&self, seen: &Seen) -> bool {
         let has_time = seen.attributes().mtime == self.attributes.mtime;
         seen.has_kind_of(&self.body)
@@ -299,6 +301,7 @@ impl Engine {
         let Some(there) = self.resolve_local(&path)?.filter(|there| *there != id) else {
             return Ok(true);
         };
+        // An entry that stands for another file does not compete for this one.
         Ok(self.file_of(there)?.is_some())
     }
 
@@ -364,6 +367,8 @@ impl Engine {
         filter: &HistoryFilter<'_>,
     ) -> Result<Vec<LoggedFile>, Fatal> {
         let versions = self.index.newest_history(filter, VERSIONS_MAX)?.into_iter();
+        // A version that ended up to `since` had left this disk at the checkpoint, and one made after `over` never got
+        // here. A file that looks like either is a user's copy, and must not be replaced.
         let in_span = versions.filter(|old| old.key.index > span.since && old.made <= span.over);
         Ok(in_span
             .map(|old| LoggedFile { file: old.file, body: old.body, attributes: old.attributes })

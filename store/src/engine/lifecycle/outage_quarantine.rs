@@ -29,7 +29,8 @@ impl Engine {
             return Ok(false);
         };
         let found = self.disk.quarantine.look(name).known()?;
-        // The caller gives rows to all other entries.
+        // Only a directory has entries that would count as deleted. The caller gives any other kind a row without a
+        // base, and it returns to the folder unless the log knows its content.
         let Some(stat) = found.filter(|stat| stat.kind == Kind::Directory) else {
             return Ok(false);
         };
@@ -90,6 +91,8 @@ impl Engine {
         row: &Placed,
         now: Stat,
     ) -> Result<bool, Fatal> {
+        // Without an outage no move was undone. Without `seen`, or a file of the log that it came from, nothing can be
+        // compared with versions. A wrong "yes" would drop a user's edit, so these get a "no".
         let (Some(span), Some(seen)) = (self.lifecycle.outage_span, &row.seen) else {
             return Ok(false);
         };
@@ -107,7 +110,7 @@ impl Engine {
             return Ok(false);
         }
         let seen = seen.clone().with_stat(now);
-        // It may have left the folder before the last checkpoint.
+        // All its versions count: it may have left the folder before the last checkpoint, where `span` begins.
         let span = OutageSpan { since: Index::ZERO, ..span };
         let mut states = self.versions_in(span, &HistoryFilter::File(file))?;
         // The current version counts too, unless it was made after the outage, whose last entry is `over`. Then it was

@@ -134,9 +134,10 @@ impl Engine {
             let Some((last, _)) = page.last() else { return Ok(()) };
             after = Some(*last);
             for (id, record) in page {
-                // Its last change is synced, or it is the folder itself, or it was created after the outage. A user's
-                // change of such a file must not be undone as damage. An older file that was changed after `over` is
-                // suspect too: `changed` is only its last change, and hides any before the outage.
+                // Its last change is synced, or it was created after the outage. A user's change of such a file must
+                // not be undone as damage. The folder itself has no row, so there is nothing to judge or restore.
+                // An older file that was changed after `over` is suspect too: `changed` is only its last change, and
+                // hides any before the outage.
                 if record.changed <= floor || id == FileId::ROOT || id.index > over {
                     continue;
                 }
@@ -227,6 +228,7 @@ impl Engine {
         let (Some(outage), Some(seen)) = (self.lifecycle.outage_time, &row.seen) else {
             return Ok(None);
         };
+        // Only an empty regular file shows such a loss. Any other change of a file that is no suspect is an edit.
         // A file that was emptied after the outage was detected is a user's work, and must not be filled again. So is
         // one that was emptied between the reboot and this start, which `is_edit_despite_outage` finds below.
         if seen.stat.kind != Kind::File || seen.stat.size > 0 || seen.stat.ctime >= outage {
@@ -337,7 +339,8 @@ impl Engine {
         let agreed = self.agreed(file)?.map(|agreed| agreed.view);
         let is_intact = agreed.is_some() && self.actual(&row)?.known() == agreed;
         self.lifecycle.recovered += u64::from(!is_intact);
-        // The entry is missing (it has no `seen`), and the log has renamed it since the last checkpoint.
+        // The entry is missing (it has no `seen`), and the log has renamed it since the last checkpoint. An older
+        // rename is synced, so the outage cannot have undone it. The rows below then stay, and are judged singly.
         if row.seen.is_none() && self.is_renamed_since_floor(file)? {
             // The outage may have undone the rename, and left it where the scan could not look. The rows below it are
             // dropped, or their files would count as deleted.

@@ -2,8 +2,8 @@
 //!
 //! The rows may be older or newer than the disk. So nothing is placed or proposed until the first scan has ended, and
 //! the scan only records: a row follows its inode, and one that is not found stays missing. Then each row that differs
-//! is [matched](super::outage_matching) and compared. What could not be read is judged when it is found, and keeps the outage
-//! open until then.
+//! is [matched](super::outage_matching) and compared. What could not be read is judged when it is found, and keeps
+//! the outage open until then.
 //!
 //! A *suspect* is a file that the outage may have damaged. While the outage is open, a suspect that differs from the
 //! log is restored, unless the difference is provably a user's.
@@ -70,16 +70,20 @@ impl Engine {
         Ok(waits)
     }
 
-    /// Takes in the hint of a name that is gone. The daemon removes nothing during the scan, so such an event is a
-    /// user's deletion, unless it is half of a rename (`PAIRED`). The file is no suspect then, or it would be restored.
+    /// Takes in the hint of a name that is gone. A file that a user has deleted during the scan is no suspect any more,
+    /// or it would be restored.
     pub(in crate::engine) fn note_deleted_in_scan(
         &mut self,
         parent: LocalId,
         name: &Name,
         hint: Hint,
     ) -> Result<(), Fatal> {
+        // The daemon removes nothing during the scan. Later, the event may be the echo of its own work.
         if self.is_recovering()
+            // Only an event proves a deletion. A name that a look merely misses may be lost to the outage, and that
+            // loss would be sent to all hosts.
             && hint.has(Hint::WENT)
+            // A file that was renamed within the folder is still there. Its damage would be sent as an edit.
             && !hint.has(Hint::PAIRED)
             && let Some((_, Placed { base: Some(base), .. })) = self.row_at(parent, name)?
         {
@@ -106,9 +110,10 @@ impl Engine {
         // The files of rows that are gone become free for the entries that were found.
         for &(_, id) in &rows {
             if let Some(row) = self.row(id)?
-                // A suspect directory is looked for even if the scan has not reported it missing. Only a sure absence
-                // counts: after a failed look the entry may still be there.
+                // A suspect directory is looked for even if the scan has not reported it missing. A later report would
+                // drop its inodes without `note_unfound`, and under another name it could then pass for a user's.
                 && (self.pending.is_missing(id) || self.is_suspect_directory(&row))
+                // After a failed look the entry may still be there. Its row would count as deleted, with all below it.
                 && self.look_for(&row) == Found::Absent
             {
                 // The outage may have moved it to where the scan could not look. Its inodes identify it there.
@@ -136,8 +141,8 @@ impl Engine {
         row.is_seen_directory() && self.is_suspect(row)
     }
 
-    /// Whether a walk has reached all places where the outage may have left something. If the last of them has just come
-    /// within reach, this asks for that walk.
+    /// Whether a walk has reached all places where the outage may have left something. If the last of them has just
+    /// come within reach, this asks for that walk.
     pub(super) fn has_scanned_all(&mut self) -> Result<bool, Fatal> {
         let is_hindered = self.has_unreached_entries()?;
         if std::mem::replace(&mut self.lifecycle.has_unscanned, is_hindered) && !is_hindered {

@@ -85,8 +85,8 @@ impl OutageTimes {
             Difference::EmptyWithOldTime => false,
             // An outage leaves just this. A late change time counts only if the placing survived: otherwise the
             // daemon's own rename or `chmod` may have given it to a torn file, or to a directory by any of its entries.
-            // If it survived, this is taken for a save that kept the modification time, although a torn file looks the same
-            // after a `chmod` to the mode that it had.
+            // If it survived, this is taken for a save that kept the modification time, although a torn file looks the
+            // same after a `chmod` to the mode that it had.
             Difference::ContentWithOldTime | Difference::Entry => is_touched,
             // A user's `chmod` or rename explains the change time, so nothing shows a save, and the bytes may be torn.
             // Only a file that was made after the outage is certainly not.
@@ -109,7 +109,8 @@ impl OutageTimes {
         } else {
             changed > self.last_write
         };
-        // Unless the row survived, the journal may have lost writes, and the daemon may have worked on after `last_write`.
+        // Unless the row survived, the journal may have lost writes, and the daemon may have worked on after
+        // `last_write`. Its own change would then be sent as a user's.
         let is_after_daemon = is_late && placement == Placement::Survived;
         // The change is a user's, and must not be undone, if it came after the outage was detected, after the reboot,
         // or after the daemon had finished with the file. The first is the only bound that every outage has.
@@ -120,6 +121,9 @@ impl OutageTimes {
     /// in for the boot time if there was no reboot. The daemon makes each entry before it writes the intent to place
     /// it, so on a file system that keeps that order, none of its entries is younger than the journal.
     pub(super) fn is_born_later(self, born: Time) -> bool {
+        // Without `is_ordered`, the daemon's own torn file could be younger than the journal, and would be sent.
+        // `has_rebooted` only keeps this proof to the case that needs it. After a reboot, the callers recognise a
+        // user's new files by the boot time (`is_written_since`, `may_be_daemons`).
         self.is_ordered && !self.has_rebooted() && born > self.last_write
     }
 

@@ -52,6 +52,8 @@ impl Engine {
             let Some((last, _)) = page.last() else { break };
             after = Some(*last);
             // A state does not tell whether a version came from this disk or from a client of this node, so both count.
+            // One from up to `before` was applied as an entry. Noting it here could add a client's version that
+            // `note_own_writes` has left out.
             let own = page
                 .iter()
                 .filter(|(_, record)| record.author == self.me && record.made() > before);
@@ -77,9 +79,10 @@ impl Engine {
             // The file has not changed since its base, so it is older than that version, which is placed as usual.
             Some(base) if base.view.body == body => None,
             Some(base) => Some(base.id),
-            // A file of an adopted folder may be much older than that version.
-            // With this base, its old bytes would replace that version on all nodes. `is_old`: it has not changed since
-            // the adoption began.
+            // This node's former folder, such as a restored snapshot, may be much older than that version. With this
+            // base, its old bytes would replace that version on all nodes. That holds for a file that has not changed
+            // since the adoption began (`is_old`). In any other adopted folder, each difference from the log counts as
+            // an edit.
             None if self.adopts_former()
                 && row.seen.as_ref().is_some_and(|seen| self.is_old(seen)) =>
             {
@@ -107,8 +110,9 @@ impl Engine {
         // size that cannot be examined counts as one, at the risk that it is torn: without this base, a database would
         // lose its name to its own older version.
         if self.open_database(row).may_exist()
-            // In a directory of which this node is the only writer, the file's times have to show an edit. Elsewhere
-            // the row keeps its base, and an edit becomes a conflict copy.
+            // For any other file the times have to show an edit, and they can mislead. So this is risked only in a
+            // directory of which this node is the only writer, where a conflict would give the service its older
+            // version back. Elsewhere the row keeps its base, and a conflict copy preserves both versions.
             || (self.own_directory(id)?.is_some() && self.is_edit_despite_outage(row, file)?)
         {
             // Only content and time are known to have come from this disk. With the log's place or mode in the base, a

@@ -103,8 +103,12 @@ impl Engine {
             seen.body = None;
         }
         self.set_row(id, Some(&row))?;
-        // Without a base it has to be sent anyway, a proposal in flight is about to change its base, and a database in use
-        // can only be read through a copy.
+        // Without a base it has to be sent anyway, so hashing it first would read it twice.
+        //
+        // A proposal in flight is about to change the base. Against the old base, the proposed bytes would look like a
+        // new edit, and the reading would be wasted. `settle` leaves such a row until the outcome is known.
+        //
+        // A database in use may be torn or lack commits, so it can only be read through a copy.
         if row.base.is_some() && !self.pending.is_in_flight(id) && !self.needs_database_copy(&row) {
             // It is nearly always as it was. `settle` would offer the unread file, and all other nodes would copy it
             // before its hash is known.

@@ -20,14 +20,16 @@ use crate::engine::state::Engine;
 const TWINS_MAX: usize = 64;
 
 impl Engine {
-    /// Whether the exact past has this body at this path, in a file whose later changes this folder has missed. `found` is
-    /// what the folder has there.
+    /// Whether the exact past has this body at this path, in a file whose later changes this folder has missed. `found`
+    /// is what the folder has there.
     pub(super) fn was_in_exact_past(
         &self,
         path: &RelPath,
         body: &Body,
         found: &Stat,
     ) -> Result<bool, Fatal> {
+        // The cluster's level is too low to record former names. `ever_at` would give only the file that has the path
+        // now, which shows no missed change.
         if self.index.past().is_none() {
             return Ok(false);
         }
@@ -42,7 +44,7 @@ impl Engine {
     }
 
     /// Whether the folder has a file of the log where it went after it left `former`. Then a user made what is at
-    /// `former` now. If other files had that new path too, the folder may have one of those.
+    /// `former` now.
     fn shows_move_of(&self, id: FileId, former: &RelPath, found: &Stat) -> Result<bool, Fatal> {
         // A file that the log has deleted, or still has at `former`, has made no move that the folder could show.
         let Some(now) = self.index.path_of(id)?.filter(|now| now != former) else {
@@ -56,6 +58,8 @@ impl Engine {
         if adoption.is_some_and(|adoption| adoption.earlier_began_between(found, &there)) {
             return Ok(false);
         }
+        // If other files had the new path too, the folder may have one of those, and may have missed the move. Taking
+        // the old name for a user's file would then bring it back on all nodes.
         Ok(self.index.ever_at(&now)?.iter().all(|(other, _)| *other == id))
     }
 
@@ -78,7 +82,8 @@ impl Engine {
             if twin.named > id.index {
                 return Ok(true);
             }
-            // The move of a directory leaves the names in it alone.
+            // The move of a directory leaves the names in it alone. So it cannot explain a file with another name than
+            // its twin: a user has copied or renamed that one, and it must not be removed.
             if twin.name == view.place.name && self.has_missed_move_above(twin.parent)? {
                 return Ok(true);
             }

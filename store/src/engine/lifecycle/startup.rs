@@ -215,6 +215,7 @@ impl Engine {
             // The former journals are removed below, so the new one has to have the note.
             self.rows.note_flight(self.outbound.former.clone());
             self.flush_journal()?;
+            // `flush_journal` tolerates a full disk. But without the note, a further start would not know the proposal.
             if !self.is_journal_written() {
                 return Err(Fatal::Journal(std::io::ErrorKind::StorageFull.into()));
             }
@@ -282,8 +283,10 @@ impl Engine {
         if let (Some(old), Some(base)) = (self.row(id)?, &row.base)
             && (old.parent, &old.name, &old.seen) == (row.parent, &row.name, &row.seen)
         {
-            // The intent was to set attributes. Those that the disk shows go into the base, or they would be sent as a
-            // user's. `None` means that it shows none or cannot be read; the next look then sorts that out.
+            // With the same place (`parent`, `name`) it was no move, and with the same `seen` no exchange. So the
+            // intent was to set attributes, and the inode cannot tell whether that was done. Those that the disk shows
+            // go into the base, or they would be sent as a user's. `None` means that it shows none or cannot be read;
+            // the next look then sorts that out.
             if let Some(row) = self.with_attributes_set(id, &old, &base.view.attributes) {
                 self.tables()?.put(id, Some(&row))?;
             }
@@ -371,6 +374,8 @@ impl Engine {
         if !complete {
             log::warn!("event=scan_incomplete");
         }
+        // After a power outage, the rows have waited for the first walk of the folder to be judged. The change of the
+        // phase ends `is_recovering`, so a later walk does not judge them again.
         let was_recovering = self.is_recovering();
         self.lifecycle.phase = StartPhase::Live;
         if was_recovering { self.judge_after_outage() } else { Ok(()) }

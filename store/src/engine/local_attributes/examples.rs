@@ -49,6 +49,7 @@ impl Examples {
 
     /// Adds an example if there is room, and otherwise notes that there are more.
     pub(super) fn insert(&mut self, name: &[u8], path: &RelPath) {
+        // A finding has room for only so many names. A name that is known needs no more room, and still gets spares.
         if self.by_name.len() >= ATTRIBUTE_NAMES_MAX && !self.by_name.contains_key(name) {
             self.has_more = true;
             return;

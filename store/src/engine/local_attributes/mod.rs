@@ -201,7 +201,7 @@ pub(super) struct LocalAttributes(BTreeMap<RelPath, Search>);
 impl LocalAttributes {
     /// Takes up the services whose writer this host is now. One that it has left keeps its examples if `stays` holds,
     /// as a record of what the move has dropped. That is so while the service exists, unless the turn is an old one
-    /// that a start replays.
+    /// that a start replays: its walk would search files that another writer has made since.
     pub(super) fn follow(&mut self, own: &[RelPath], stays: impl Fn(&RelPath) -> bool) {
         self.0.retain(|directory, _| own.contains(directory) || stays(directory));
         for search in self.0.values_mut() {

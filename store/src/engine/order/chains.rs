@@ -125,6 +125,8 @@ impl Engine {
             // A directory that was moved or made readable waits for the deletions below it, or other hosts would show
             // those files to more users.
             Blocker::Deletions => {
+                // The list is worked off from its end, and a report names the first item. Reversed, that is the
+                // deletion which holds the directory up now.
                 (Tie::Need, self.pending.awaited_deletions(id).iter().rev().copied().collect())
             }
             Blocker::Rules => (Tie::Need, self.sightings.ignoring.edited_rows()),

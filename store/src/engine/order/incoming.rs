@@ -239,6 +239,7 @@ impl Engine {
     fn place_strict_in(&mut self, zone: Zone, most: usize) -> Result<(), Fatal> {
         for _ in 0..most {
             let Some(id) = self.order.strict.first(zone) else { break };
+            // `try_place` does not check for a full disk, on which the file's new row could not be written.
             if self.is_short_of_space() {
                 break;
             }

@@ -106,7 +106,8 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
         self.turns.iter().take_while(move |(at, _)| *at <= turn).map(|(_, id)| *id)
     }
 
-    /// Begins the transfer of an expected file, unless it has one.
+    /// Begins the transfer of an expected file, unless it has one. A second would count the file twice in `below` and
+    /// `order`. `stop` takes back only one, so the directories above it would never count as arrived.
     pub(super) fn set_off(&mut self, id: T, above: Vec<T>, now_ms: u64) {
         let Some(file) = self.files.get_mut(&id).filter(|file| file.transfer.is_none()) else {
             return;
@@ -168,6 +169,8 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
             return false;
         }
         // An item stays as long as changes ask about it, even after its wait is over. Otherwise that would begin anew.
+        // One that nobody asks about is dropped, or it would stay for ever. Twice `WAIT_MS` is a margin: with only one,
+        // a change that next asks at the end of its wait would find the item gone, and wait again.
         self.held_back.retain(|_, held| now_ms < held.asked_ms.saturating_add(2 * WAIT_MS));
         let new = HeldBack { since_ms: now_ms, asked_ms: now_ms };
         let held = self.held_back.entry(here).or_insert(new);

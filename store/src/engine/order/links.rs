@@ -51,9 +51,10 @@ impl Engine {
         id: FileId,
         why: Option<&WaitReason>,
     ) -> Result<(), Fatal> {
-        // These are the two waits for large files that deletions could overtake. Under `order=strict` they come last
-        // anyway. `Later` is the short one for any earlier large file. Any other wait, such as an error, may not end
-        // soon, and holds no deletion back.
+        // Deletions could overtake a link in these two waits: `BehindLargeFile`, for a large file that it leads to, and
+        // the short `Later`, for any earlier large file. A link that waits under `order=strict` needs no protection,
+        // since deletions then come last anyway. Any other wait, such as an error, may not end soon, and holds no
+        // deletion back.
         let waits = matches!(why, Some(WaitReason::BehindLargeFile(_) | WaitReason::Later(_)));
         let local = if waits { self.row_of(id)? } else { None };
         match local.map_or(Ok(None), |local| self.led_to_by(local))? {
@@ -91,7 +92,7 @@ impl Engine {
         &self,
         id: LocalId,
     ) -> Result<Option<LocalId>, Fatal> {
-        // Only a deletion waits, and its row has seen no file.
+        // `has_links` only saves the reads. Only a deletion waits, and its row has seen no file.
         if !self.order.going_out.has_links() || self.row(id)?.is_none_or(|row| row.seen.is_some()) {
             return Ok(None);
         }
@@ -104,7 +105,7 @@ impl Engine {
         &self,
         id: FileId,
     ) -> Result<Option<FileId>, Fatal> {
-        // Only a deletion waits, and its file has no record.
+        // `has_links` only saves the reads. Only a deletion waits, and its file has no record.
         if !self.order.coming_in.has_links() || self.index.record(id)?.is_some() {
             return Ok(None);
         }

@@ -122,10 +122,12 @@ impl Order {
     /// Asks for a pass of the engine at this time, unless an earlier one is still to come. The later time is not lost,
     /// since a rename that still waits asks again in that pass.
     fn wake_at(&mut self, at_ms: u64, now_ms: u64) {
+        // A time that has passed must not win as the earlier one, or the new wait would get no pass of its own.
         self.wake_ms = if self.wake_ms > now_ms { self.wake_ms.min(at_ms) } else { at_ms };
     }
 
-    /// When a rename may be proposed that waits now.
+    /// When a rename may be proposed that waits now. `None` once that time has passed: nothing resets it, so it would
+    /// keep waking an idle engine.
     pub(in crate::engine) fn wake_ms(&self, now_ms: u64) -> Option<u64> {
         Some(self.wake_ms).filter(|at_ms| *at_ms > now_ms)
     }

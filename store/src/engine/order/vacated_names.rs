@@ -155,7 +155,8 @@ impl Engine {
         let stat = match self.look(parent, name) {
             Found::Present(stat) => stat,
             Found::Absent => return Ok(false),
-            // The look has failed, so there may be an heir.
+            // There may be an heir, and without a wait its name would be missing on the other hosts. The limit keeps a
+            // lasting error from holding the rename back.
             Found::Unknown(_) => return Ok(waited_ms < MISSING_MS),
         };
         let heir = self.tables()?.at(parent, name)?;
@@ -191,7 +192,8 @@ impl Engine {
         }
         let mut leaving = vec![local];
         // A deleted file also stays while a directory above it waits for an heir, or the old directory would be empty
-        // until the new one has arrived.
+        // until the new one has arrived. A file that still has a record only moves, and waits just for its own heir.
+        // `has_files` saves the search while no content is on its way here.
         if self.order.coming_in.has_files() && self.index.record(id)?.is_none() {
             leaving.extend(self.rows_above(local)?);
         }

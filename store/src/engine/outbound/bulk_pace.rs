@@ -71,7 +71,7 @@ impl BulkPace {
     }
 
     /// The number of operations at which a draft takes no further regular file, be it new, edited or renamed.
-    /// Deletions, directories and links do not end a batch.
+    /// Deletions, directories and links do not end a batch, so that those of a swap of releases stay in one change.
     pub(super) fn ops_max(&self, now_ms: u64) -> usize {
         self.lead(now_ms).map_or(usize::MAX, |lead| lead.max(self.ops_min()))
     }
@@ -105,7 +105,8 @@ impl BulkPace {
         peers: &[NodeId],
         now_ms: u64,
     ) -> Vec<(NodeId, Index)> {
-        // A few edits are no batch, and must never cause a wait.
+        // While the log is not shared, no batch waits, so no answer is needed. And an entry of less than half the
+        // smallest batch counts as a few edits, which must never cause a wait.
         if self.lead(now_ms).is_none() || ops < self.ops_min() / 2 {
             return Vec::new();
         }

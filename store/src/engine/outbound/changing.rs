@@ -129,8 +129,8 @@ impl ChangingFiles {
             Urgency::Flush => (FLUSH_PATIENCE_MS, 0),
         };
         let due_ms = file.since_ms + patience_ms;
-        // A copy "as it is" may mix two states. So it is made only after a proper attempt has failed, and never if the
-        // admin allows only complete versions of the file (`WHOLE_ONLY`).
+        // A copy "as it is" may mix two states. So the time alone is not enough: until an attempt `has_failed`, a
+        // proper snapshot may succeed. It is never made if the admin allows only complete versions (`WHOLE_ONLY`).
         let is_overdue = file.has_failed && now_ms >= due_ms && !hint.has(Hint::WHOLE_ONLY);
         // A flush ends the rest after a snapshot that has reached the log. Even a flush leaves a pause after a failure,
         // or the file would be copied in vain all the time. `is_offered` is still set if the last attempt ended without

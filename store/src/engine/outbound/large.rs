@@ -24,6 +24,7 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Seen};
 
 /// Of the files that have one content in the log, at most so many are checked for whether this disk still lacks it.
+/// The limit only saves work. If just a further file lacks the content, it may leave staging, and is fetched again.
 const HOLDERS_MAX: usize = 64;
 
 impl Engine {
@@ -146,6 +147,8 @@ impl Engine {
             // A private copy was offered, so it does not matter whether the file has changed since.
             return self.snapshot_held(id, ticket, &row, large, stat);
         }
+        // `sound_copy` chooses what to offer by the same test. If the row has another content by now, the file was
+        // edited since its rot was noted, and this majority is not for its bytes.
         if row.content() == Some(large.content) && self.scrubs.is_rotten(id, large.content) {
             // The file is corrupt, and a sound copy was offered in its place. So `stat` is not that of the file.
             return self
@@ -246,6 +249,7 @@ impl Engine {
         for name in names_in(&self.disk.staging)? {
             let Some(content) = content_of_whole(&name) else { continue };
             let is_small = |stat: &Stat| stat.size <= INLINE_BYTES_MAX;
+            // A file whose size is unknown may be a large one from an offer, so it has to be claimed.
             if leaves_small && self.look_in_staging(content).is_surely(is_small) {
                 continue;
             }
@@ -313,6 +317,8 @@ impl Engine {
         if content_of(touch.after.as_ref()) == Some(content) || self.is_placed(touch.id, content)? {
             return Ok(());
         }
+        // A failed look counts as here, or bytes that are in staging would miss the history. If they are absent after
+        // all, `retire_staged` only releases the content.
         let is_here = self.look_in_staging(content).may_exist();
         let is_coming = self.contents.transfers.fetching.contains(&content);
         // Either there is nothing to release, or a client or repair waits for the fetch: nothing else would answer it.

@@ -83,7 +83,7 @@ pub(super) struct Outbound {
     was_cut: bool,
     pub(super) pace: BulkPace,
     /// The proposal that was in flight when the previous run ended. The log may still commit it, until it has the entry
-    /// that opens this run.
+    /// that opens this run. Its rows stay in flight until then, or their changes would be proposed twice.
     pub(super) former: Option<ProposalNote>,
     /// Earlier attempts at the next proposal, which a leader has refused. One that had also gone to another leader can
     /// still be committed, and must then be recognised. Otherwise its files would come back as another host's changes,

@@ -72,9 +72,10 @@ impl Engine {
     ) -> Result<Option<Ticket>, Fatal> {
         let Some(seen) = &row.seen else { return Ok(None) };
         if let Some(offer) = self.pending.offer(id) {
-            // An offer of the unchanged file goes on. But if it has had its majority, the caller asks because that is
-            // of no use: the members have changed, or the majority has another content. The worker may report nothing
-            // more then, so a new offer is necessary.
+            // An offer of the unchanged file goes on; that of a changed one would bring outdated bytes. `holders` is
+            // set once the offer has had its majority. The caller then asks because that is of no use: the members have
+            // changed, or the majority has another content. The worker may report nothing more, so a new offer is
+            // necessary.
             if offer.stat.same_to_ctime(&seen.stat) && offer.holders.is_none() {
                 return Ok(None);
             }
@@ -208,9 +209,10 @@ impl Engine {
 
     /// The content worker could not read an offered file as it was seen.
     pub(super) fn offer_failed(&mut self, ticket: Ticket) -> Result<(), Fatal> {
-        // The ticket may be that of a client's write, or of a file that is only hashed here. That write is refused.
-        // Cuts have taken the event for their own tickets already.
+        // If the ticket is that of a client's write, the write is refused. Cuts have taken the event for their own
+        // tickets already.
         self.part_failed(ticket);
+        // If the file was only being hashed on this node, that is over too.
         self.end_reading(ticket);
         let Some(id) = self.pending.row_of(ticket) else { return Ok(()) };
         self.drop_offer(ticket);

@@ -190,7 +190,8 @@ impl Engine {
             self.outbound.pace.share(self.clock.now_ms);
         }
         // The queue of the whole folder has the rows of services too. It is used alone if services have filled the last
-        // draft and could starve other files, or if it has no other rows.
+        // draft (`is_crowded`) and could starve other files. With `is_one_service` both queues have the same rows, and
+        // each would add a batch of them.
         if std::mem::take(&mut self.outbound.is_crowded) || is_one_service {
             queues.clear();
         }
@@ -206,6 +207,7 @@ impl Engine {
         let mut queues = self.service_queues()?;
         queues.retain(|queue| queue.rows.len() <= self.outbound.pace.ops_max(self.clock.now_ms));
         if queues.is_empty() {
+            // The times of directories only go along with rows of services. Alone, they wait for the next batch.
             return Ok(());
         }
         self.draft_queues(queues, draft)?;
@@ -266,7 +268,9 @@ impl Engine {
             }
             let drafted = if self.waits_for_cuts(id, &draft.needed_for_cuts)? {
                 // Its service has sent single files for a time, and is about to get cuts again. The first cut carries
-                // this row; sent alone, it would mix two moments of the service.
+                // this row; sent alone, it would mix two moments of the service. The rows in `needed_for_cuts` are
+                // exempt. They are in the way of files of the log, and cuts begin only when those are placed, so the
+                // service would never send anything again.
                 Drafted::Blocked(Blocker::Cuts)
             } else if !is_large
                 && !draft.is_done(id)

@@ -48,6 +48,7 @@ impl OfferedSnapshot {
         };
         (row.parent, &row.name) == (self.offered.parent, &self.offered.name)
             && self.fits_stat(&now.stat)
+            // Extended attributes include the ACL, which gives rights as the mode does.
             && now.xattrs == then.xattrs
     }
 

@@ -35,6 +35,7 @@ impl Engine {
     /// unknown, so this node stands in, and no peer's offer counts as used.
     pub(in crate::engine) fn retire_found(&mut self) -> Result<(), Fatal> {
         for content in self.contents.staging_gc.take_found() {
+            // A content that a file still waits for stays, since it is placed from staging.
             if self.unplaced_size(content)?.is_none() {
                 self.retire_staged(content, self.me);
             }

@@ -93,9 +93,8 @@ impl Transfers {
         self.advancing.open.get(&ticket) == Some(&false)
     }
 
-    /// Whether all fetches only take time: none has failed, bytes arrive, and each fetch under way gets them or waits
-    /// behind another transfer from the same node. So one transfer that advances cannot hide another that has stalled.
-    /// A fetch that the worker was too busy to take is asked for again, and is not noted in `missing`.
+    /// Whether all fetches only take time. While this holds, a file that waits for a content is not reported as late,
+    /// however long it waits.
     pub(in crate::engine) fn is_receiving(&self) -> bool {
         let incoming =
             || self.progress.iter().filter(|transfer| transfer.direction == Direction::In);
@@ -105,8 +104,13 @@ impl Transfers {
         let mut fetches = incoming().filter(|transfer| {
             matches!(transfer.subject, Some(TransferSubject::Content(content)) if self.fetching.contains(&content))
 });
+        // A failed fetch may need a person, and other traffic must not hide it. One that the worker was too busy to
+        // take is asked for again, and is not noted in `missing`.
         self.missing.is_empty()
+            // The last test holds if no fetch is listed, so a file whose fetch never begins would never be reported.
             && flowing().next().is_some()
+            // Each fetch gets bytes, or waits behind another transfer from the same node. So a transfer from one node
+            // cannot hide that another node has stalled.
             && fetches.all(|fetch| fetch.peers.iter().any(is_sending))
     }
 

@@ -496,6 +496,7 @@ impl Explanation {
                 Reason::Placing,
                 "is being moved into one of its own subdirectories, which has to move out first",
             ),
+            // The log has this version, so a flush misses nothing, and the error may last until a person acts.
             Some(WaitReason::Blocked(error)) => {
                 let code = Reason::Blocked(error.path().to_string(), error.errno().raw_os_error());
                 Self::new(

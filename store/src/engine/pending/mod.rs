@@ -340,6 +340,7 @@ impl Pending {
     /// outbox, it would leave after changes that were saved later.
     pub(super) fn note_blocker(&mut self, id: LocalId, blocker: Blocker) {
         if let Stage::Queued(turn) = self.stage(id)
+            // This only saves an update that changes nothing.
             && turn.blocker != Some(blocker)
         {
             self.enter(id, Stage::Queued(OutboxSlot { blocker: Some(blocker), ..turn }));

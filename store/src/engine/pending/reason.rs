@@ -102,7 +102,7 @@ pub(in crate::engine) enum Quarantined {
     /// The sweep has not come to it yet, or needs another step.
     Unexamined,
     /// It waits until its name in the folder is free. If it is unread, it may have an edit that is found only then, so
-    /// a flush waits for it. A flush passes one that is read.
+    /// a flush waits for it. One that is read hides no edit, and waits only to be placed, so a flush passes it.
     ForName { is_unread: bool },
     /// It is a former version that a program still has open for writing.
     Writer,

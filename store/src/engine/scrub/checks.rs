@@ -26,16 +26,16 @@ impl Engine {
         Ok(())
     }
 
-    /// Makes pending work of the files that may have a write which their times do not show, so that a flush waits for it.
+    /// Makes pending work of the files that may have a write that their times hide, so that a flush waits for it.
     pub(in crate::engine) fn read_doubts_below(&mut self, below: &RelPath) -> Result<(), Fatal> {
-        // The other doubts are only about further hard links, with no sign of a writer. A flush does not wait for
-        // those.
+        // The other doubts are only about further hard links, with no sign of a writer. Other bytes in such a file may
+        // be rot, which the reading below would send to all hosts as an edit. They are left to the worker's check.
         for id in self.scrubs.doubts.of_writers().collect::<Vec<_>>() {
             if !self.path_of_row(id)?.is_some_and(|path| path.is_within(below)) {
                 continue;
             }
-            // The flush waits for a pending row already. A file that may be rotten must not be read as an edit. The files
-            // of a service are left to its cuts, which have doubts of their own.
+            // The flush waits for a pending row already. A file that may be rotten must not be read as an edit. The
+            // files of a service are left to its cuts, which have doubts of their own.
             if self.pending.is_unsettled(id) || self.scrubs.distrusts(id) || self.is_cut_row(id)? {
                 continue;
             }

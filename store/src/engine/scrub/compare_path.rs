@@ -101,7 +101,8 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let is_directory = stat.map(|stat| stat.kind == Kind::Directory);
         let is_agreed_directory = agreed.map(|record| record.body == Body::Directory);
-        // A rule may apply to directories only, and disk and log may disagree about the kind, and about the rules.
+        // A rule may apply to directories only, and disk and log may disagree about the kind, and about the rules. So
+        // each kind is tried with both sets of rules, or `fsck` could report a path that is meant to differ.
         for is_directory in is_directory.into_iter().chain(is_agreed_directory) {
             if self.ignored_here(path, is_directory)?.is_some()
                 || self.ignored_in_log(path, is_directory)?.is_some()

@@ -66,7 +66,7 @@ impl Doubts {
     }
 
     /// The files that a writer has had open. A flush reads these at once. It does not wait for files that merely have
-    /// further hard links.
+    /// further hard links: other bytes in those may be rot, which its reading would send as an edit.
     pub(super) fn of_writers(&self) -> impl Iterator<Item = LocalId> {
         self.rows.iter().filter(|(_, doubt)| doubt.risk == WriteRisk::Writer).map(|(id, _)| *id)
     }

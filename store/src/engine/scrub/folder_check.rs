@@ -233,6 +233,7 @@ impl Engine {
         if self.cuts.may_find_changes(path) {
             return true;
         }
+        // The other two reasons need a file at the path. A missing file has none, nor has the top of the folder.
         let (Some(stat), Some((directory, name))) = (mismatch.stat, path.split()) else {
             return false;
         };
@@ -252,14 +253,15 @@ impl Engine {
                 Ok(Lease::Idle) | Err(_) => false,
             }
         };
-        // The watcher checks only the hard links that it knows of.
-        // A link without a row would never be found, so it is not excused.
+        // The watcher checks only the hard links that it knows of. A link without a row would never be found, so it is
+        // not excused.
         let is_known_link = stat.nlink > 1 && mismatch.row.is_some();
         is_known_link || flushed.open.contains(path) || is_open()
     }
 
     /// Asks the watcher to examine a path, and queues the work that its row and its record call for.
     fn examine_mismatch(&mut self, path: &RelPath, mismatch: &Mismatch) -> Result<(), Fatal> {
+        // Without differences, only the change time of a large file is off, which proves no missed edit to warn of.
         if !mismatch.differences.is_empty() && self.may_log() {
             log::warn!(
                 "event=fsck_differs path=\"{path}\" how=\"{}\"",

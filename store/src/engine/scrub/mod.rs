@@ -89,7 +89,8 @@ impl Scrubs {
         self.rotten.values().any(|(file, _)| file.content == content)
     }
 
-    /// Whether the file of a row should have this content, and is known not to have it.
+    /// Whether the file of a row should have this content, and is known not to have it. Rot that was noted for another
+    /// content is outdated: the file was edited since, and that edit must not wait for a sound copy.
     pub(super) fn is_rotten(&self, id: LocalId, content: ContentId) -> bool {
         self.rotten.get(&id).is_some_and(|(file, _)| file.content == content)
     }

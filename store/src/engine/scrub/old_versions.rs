@@ -59,7 +59,8 @@ impl Engine {
             self.scrubs.versions.insert(content, size);
             self.fetch_from(content, size, Vec::new());
         } else {
-            // Too many repairs wait, so it is left to the background work that fetches missing old versions.
+            // Each retry asks for all waiting repairs, so their number is bounded. This one is left to the background
+            // work that fetches missing old versions.
             self.fetch_version_later(content, size);
         }
         Ok(())
@@ -101,9 +102,9 @@ impl Engine {
                 "the old version {content} could not be read and has been replaced with an intact copy"
             ));
         }
-        // The copy takes the place of any object with this hash. The node tells the worker whose offer has used the
-        // copy up. No other node's has, so this one is named, and the worker fetches the content again if their offers
-        // need it.
+        // The copy takes the place of any object with this hash. The worker counts one offer of the given node as used.
+        // A repair uses no other node's offer, so it gives `self.me`, and the worker fetches the content again if their
+        // offers need it.
         self.retire_staged(content, self.me);
         Ok(())
     }
@@ -128,6 +129,7 @@ impl Engine {
                  check the disk, and run `pickbox scrub` again when all hosts are online"
             ));
         }
+        // This ends a fetch that still runs, unless a file or a client wants the content too.
         self.release_unwanted(Some(content));
     }
 

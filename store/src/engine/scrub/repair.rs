@@ -83,6 +83,7 @@ impl Engine {
             log::error!("event=rotten path=\"{path}\" expected={content} found={found}");
             self.scrubs.found += 1;
         }
+        // The list is bounded, and the next scrub finds the other files again. A listed file needs no new place.
         if self.scrubs.rotten.len() >= ROTTEN_MAX && !self.scrubs.rotten.contains_key(&id) {
             return self.report_too_much_rot(id);
         }
@@ -251,7 +252,8 @@ impl Engine {
         let is_unedited = row.content() == Some(file.content)
             && seen.body.as_ref() == Some(&base.view.body)
             && seen.stat.same_content_hint(&file.stat);
-        // A change time of zero marks a file whose mode forbids reading it, so its content is only assumed.
+        // A change time of zero marks a file whose mode forbids reading it. Its row only assumes the content, size and
+        // modification time of the base, so `is_unedited` would miss an edit, and the repair would replace it.
         if !is_unedited || seen.stat.ctime == Time::default() {
             return Ok(None);
         }

@@ -34,6 +34,7 @@ impl Engine {
         // An earlier call has offered or read the sound bytes already. An offer of the file's own bytes is dropped as
         // soon as their hash shows rot, so it never leads to a proposal.
         let has_copy = self.pending.is_offered(id) || self.outbound.data.get(id, content).is_some();
+        // The proposal goes on if the file's own bytes are sound, or if those of a sound copy are at hand.
         if !self.scrubs.is_rotten(id, content) || has_copy || self.take_sound_copy(id, row)? {
             return Ok(None);
         }
@@ -48,7 +49,8 @@ impl Engine {
     }
 
     /// Notes a row that has kept the content of its inode unread, if that is large and has to be proposed for it.
-    /// [`Self::awaited_new_name`] then holds back the deletion of the old name.
+    /// [`Self::awaited_new_name`] then holds back the deletion of the old name. A small content travels inside its
+    /// proposal and has no offer to wait for. Its old name is not held back, which is a documented limit.
     pub(in crate::engine) fn note_new_name(&mut self, id: LocalId, row: &Placed) {
         let body = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
         if let Some(content) = body.and_then(large_content)

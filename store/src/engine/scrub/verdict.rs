@@ -127,9 +127,10 @@ impl Engine {
         }
         // Equal times exclude a write if they are so old that its event would have come, or if a write would have changed
         // them. The second does not hold for a look that the engine asked for: it also asks after it has discarded a look,
-        // which may have been of a write. Bytes that are suspect already stay so.
+        // which may have been of a write.
         let excludes_write = is_long_unchanged(&self.disk.folder, &seen.stat)
             || (shows_writes(&seen.stat) && !hint.has(Hint::ASKED))
+            // These bytes await their verdict already. A second look must not put them into the row as an edit.
             || self.scrubs.suspects.get(id).is_some_and(|suspect| suspect.found == found);
         // The first scan finds edits from while the daemon was down, which had no events.
         Ok(excludes_write && self.has_scanned() && self.suspect_rot(id, row, found, None)?)
@@ -144,7 +145,8 @@ impl Engine {
         found: ContentId,
     ) -> Result<bool, Fatal> {
         let (Some(content), Some(seen)) = (row.content(), &row.seen) else { return Ok(false) };
-        // Another inode, size or modification time shows an ordinary edit, which a repair must not undo.
+        // The expected hash shows a sound file. Another inode, size or modification time shows an ordinary edit, which
+        // a repair must not undo.
         if content == found || !seen.stat.same_content_hint(stat) {
             return Ok(false);
         }
@@ -228,6 +230,7 @@ impl Engine {
         if self.why_not_rot(id, row, seen, may_be_written)?.is_some() {
             return Ok(false);
         }
+        // A file that is a suspect already only has its entry replaced, so the limit does not apply to it.
         if self.scrubs.suspects.len() < ROTTEN_MAX || self.scrubs.suspects.get(id).is_some() {
             self.scrubs.suspects.insert(id, RotSuspect { expected, found, risk, rounds: 0 });
         } else {
@@ -313,6 +316,7 @@ impl Engine {
         row: &Placed,
         suspect: RotSuspect,
     ) -> Result<RotVerdict, Fatal> {
+        // Only defensive: the caller passes a row with a content, and that has `seen`.
         let Some(known) = row.seen.as_ref().map(|seen| seen.stat) else {
             return Ok(RotVerdict::Edit);
         };
@@ -365,11 +369,13 @@ impl Engine {
         for id in ids {
             let Some(row) = self.row(id)? else { continue };
             let is_name = row.seen.as_ref().is_some_and(|seen| seen.stat.same_content_hint(stat))
+                // A name that is unread, or has other bytes in its row, may be the one that was written to.
                 && row.content() == Some(content);
             // A write through a name that is in quarantine, gone or ignored would not have been noticed.
             let excludes_write = is_name
                 && row.parent != LocalId::QUARANTINE
                 && !self.pending.is_missing(id)
+                // A writer of this name may have made the bytes, and a repair would undo its edit.
                 && self.scrubs.doubts.risk(id) != Some(WriteRisk::Writer)
                 && !self.is_ignored_row(id, &row)?;
             names += u32::from(excludes_write);

@@ -352,7 +352,8 @@ impl Engine {
         let Some(row) = self.row(id)? else { return Ok(Mover::Nobody) };
         // The file system reuses the numbers of deleted inodes.
         let is_same_inode = row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(stat));
-        // A row in quarantine has no name in the folder that a user could rename, and no row can be its own directory.
+        // A row in quarantine has no name in the folder that a user could rename. As a mover, it would take its base
+        // along, and the log's file would seem renamed to this name. And no row can be its own directory.
         if !is_same_inode || row.parent == LocalId::QUARANTINE || id == parent {
             return Ok(Mover::Nobody);
         }
@@ -551,7 +552,8 @@ impl Engine {
         self.set_row(id, Some(&row))?;
         if was_directory {
             // The contents of the old directory went with it. Below a new directory, the rows that a copy of a
-            // service's database still needs may stay ("linger").
+            // service's database still needs may stay ("linger"). Such rows go on as if their files were there, so
+            // below a file or symlink they would be entries of something that can have none.
             let is_directory = row.is_seen_directory();
             self.children_vanish_unless(id, |engine, child| {
                 Ok(is_directory && engine.lingers(child)?)

@@ -202,8 +202,9 @@ impl Engine {
         }
         let attached = if own.is_some() || known.is_some_and(|known| known.xattrs.has_lists()) {
             // The log's lists may name accounts that this host lacks. Their absence on this disk is no edit. Sending it
-            // would take those accounts' access away on the other hosts. That holds for an inode with a past (`own`),
-            // and for a new inode at a name that had lists, since an editor saves by replacing the file.
+            // would take those accounts' access away on the other hosts. A new inode at a name that had lists counts
+            // too, since an editor saves by replacing the file. An inode with a past (`own`) comes here even if it had
+            // no lists: it has not just inherited any, so its directory must not decide what its numbers mean.
             self.with_unknown(attached, stat, known)
         } else {
             // A new entry has its lists from its directory, so their numbers mean the same accounts as there.

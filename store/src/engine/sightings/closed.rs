@@ -82,6 +82,7 @@ impl Engine {
         let Ok(mut stat) = dir.stat_self() else { return Ok(None) };
         let mode = stat.mode;
         let open = stat.mode | OWNER_CHANGES;
+        // It is open already, so its mode was not the obstacle.
         if mode == open {
             return Ok(None);
         }
@@ -205,11 +206,15 @@ impl Engine {
             // The mode that the disk had, and the mode that the row stands for.
             let shown = seen.stat.mode;
             let wanted = seen.attributes().mode;
-            // This is the row that `open_directory` writes: it notes a mode that the disk does not have (so it is not
-            // "whole"), that mode is closed, and the owner's bits on the disk are just its opened form.
+            // This recognizes the row that `open_directory` writes, which opens only directories.
             let is_left_open = seen.stat.kind == Kind::Directory
+                // The row notes attributes that the disk does not show. This is only a shortcut: without such a note
+                // the two modes are equal, and the next two tests cannot both hold.
                 && !seen.is_whole()
+                // A mode that lets the owner change entries was never opened, so there is nothing to restore.
                 && wanted & OWNER_CHANGES != OWNER_CHANGES
+                // Opening adds just these bits. Any other difference is a mode that the disk did not store when the
+                // directory was placed, and is not ours to undo.
                 && shown & 0o700 == (wanted | OWNER_CHANGES) & 0o700;
             if !is_left_open {
                 continue;

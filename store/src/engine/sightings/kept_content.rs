@@ -129,8 +129,9 @@ impl Engine {
         let Some((id, row)) = occupant else { return Ok(None) };
         let Some((before, content)) = self.certain_content(*id, row) else { return Ok(None) };
         let events = Hint::WROTE.with(Hint::HOT).with(Hint::CREATED).with(Hint::MOVED_HERE);
-        // With one of these events, more has happened at this name than a link elsewhere. `is_newly_linked` asks for
-        // the same inode, size and modification time with a higher link count.
+        // `is_newly_linked` asks for the same inode, size and modification time with a higher link count. `WROTE` and
+        // `HOT` show a writer. After `CREATED` or `MOVED_HERE` the file has come back to this name, and may have been
+        // written unwatched meanwhile. Keeping the hash without a risk would lose such an edit.
         if !now.is_newly_linked(&before) || hint.has(events) {
             return Ok(None);
         }
@@ -142,11 +143,13 @@ impl Engine {
         if may_be_outdated {
             return Ok(None);
         }
-        // A new name in the folder has its own events, which may have been of a write. So that name must be in the log
-        // with the same content, and be in no doubt.
+        // A new name in the folder has its own events, which may have been of a write. Unless that name is in the log
+        // and shows no sign of one, the rest of `content_to_keep` decides, which notes a risk for a linked file.
         if let Some((other, row)) = self.other_row_with(now, Some(*id))?
             && (row.base.is_none()
+                // It was written through that name, or is still to be read there. This name would miss the edit.
                 || row.content() != Some(content)
+                // The hash at that name is itself unchecked, so its being equal proves nothing.
                 || self.scrubs.doubts.risk(other).is_some())
         {
             return Ok(None);
@@ -194,6 +197,8 @@ impl Engine {
             return Ok(None);
         }
         let base = self.gone_as(now)?.and_then(|(_, row)| row.base);
+        // A write within the same tick leaves the change time, and shows only in the size or the modification time.
+        // With the old hash, that edit would be lost.
         Ok(base.and_then(|base| match base.view.body {
             Body::File { size, content } if size == now.size => {
                 (base.view.attributes.mtime == now.mtime).then_some(content)
@@ -217,8 +222,11 @@ impl Engine {
             && excludes_writes(hint)
             && let Some((id, row)) = self.row_at(parent, name)?
             && let Some((stat, _)) = self.certain_content(id, &row)
+            // `OtherNames` may pass. It stands for a write through a link outside the folder, and while such a link
+            // exists, `remaining_risk` has the other names read anyway.
             && self.scrubs.doubts.risk(id) != Some(WriteRisk::Writer)
-            // The row's link count may be from before the other name was made.
+            // A file with one name has no other to vouch for, and would only fill the bounded list. But the row's link
+            // count may be from before the other name was made.
             && (stat.nlink > 1 || self.other_row_with(&stat, Some(id))?.is_some())
         {
             self.sightings.renamed_away.lose_name(&stat);

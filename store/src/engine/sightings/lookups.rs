@@ -87,7 +87,8 @@ impl Engine {
             return Ok(());
         }
         // All are asked for again, without finding out which lie below the directory: a needless look does no harm.
-        // Names in a directory that has no row any more are dropped; the top of the folder needs no row.
+        // Names in a directory that has no row any more are dropped: without a path they could not be asked for, and
+        // would stay pending. The top of the folder has a path without a row.
         for (parent, name) in std::mem::take(&mut self.sightings.lookups).into_names() {
             if self.row(parent)?.is_some() || parent == LocalId::ROOT {
                 self.ask_examine(parent, &name)?;

@@ -126,8 +126,8 @@ impl Engine {
                 if !self.sightings.left_out.waits_for_list(&path) {
                     self.sightings.left_out.insert(path, LeftOut::of(errno));
                 }
-                // If a `chmod` made it unreadable, that mode is still replicated. For any other error the mode is the
-                // same, and the row is taken to have its base's content until a read succeeds.
+                // If a `chmod` made it unreadable, that mode is still replicated, so that the other hosts close their
+                // copies. Whatever the error, no bytes or time are sent for the file until a read succeeds.
                 return self.closed_to_this_daemon(parent, name);
             }
             observation::Seen::Directory(stat) => {
@@ -238,7 +238,9 @@ impl Engine {
             // A single deletion may be the first half of `rm current; ln -s NEW current`. The name must not be missing
             // on the other hosts in between. `LONE` says that no other deletion came shortly before it.
             // `awaits_successor` picks the files whose successor may be slow to arrive, such as symlinks and large
-            // files, and deletes them only after a short wait. The three notes below are not made for those.
+            // files, and deletes them only after a short wait. Returning keeps `gone_at` from deleting them at once.
+            // It also skips the three notes below. So the file may be read again under another name, and after a power
+            // outage only the change time of its directory can show that a user deleted it.
             if hint.has(Hint::LONE) && self.awaits_successor(parent, &name)? {
                 return Ok(());
             }
@@ -327,8 +329,8 @@ impl Engine {
     /// second change within one tick of the clock would not show, and its event may be among the lost ones that the
     /// walk makes up for. `racy` is about the bytes, and `review` about the attributes.
     fn stands_as_agreed(&self, id: LocalId, seen: &Seen, stat: &Stat) -> bool {
-        // A row without a body has yet to be read, which only a look brings about. `is_settled` is also false while
-        // files await their judgement after a power outage.
+        // A row without a body has yet to be read, which only a look brings about. One that is not settled may be
+        // waiting for this very look. After a power outage, that look finds damage that the times do not show.
         seen.body.is_some()
             && is_unchanged(seen, stat)
             && !self.lifecycle.racy.has(id, seen)
@@ -406,7 +408,8 @@ impl Engine {
             return Ok(());
         };
         if let Some(LeftOut::Unreadable(_)) = self.sightings.left_out.get(path) {
-            // The look at the directory itself failed, and the list says nothing about that.
+            // The look at the directory itself failed, and the list says nothing about its mode or owner. The report
+            // ends below, so a change of those would be missed without another look.
             self.look_again(parent)?;
         }
         // A listing does not read the attributes of the directory, so their retry has to stay.
@@ -440,6 +443,8 @@ impl Engine {
                     // hosts.
                     self.sightings.missed_by_walk.insert((parent, name));
                 } else {
+                    // With all events known, a rename is reported by itself. And a file has no rows below it to lose:
+                    // if it was renamed, its inode can still turn up until the deletion is decided.
                     self.gone_at(parent, &name)?;
                 }
             }

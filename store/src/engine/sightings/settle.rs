@@ -206,11 +206,13 @@ impl Engine {
             }
             // This host has joined again with its old folder, and nothing says which entry has outdated this file. So
             // no `wait` for any entry may succeed before it is placed.
-            // `is_superseded` marks the made-up base of a file that is neither an edit nor the log's current version.
-            // With a real base, the entry that changes the file says since when it waits.
+            // A put-back or a lost conflict makes a superseded base too. Without `adopts_former`, each of those could
+            // lower the index that this node reports, and delay waits for entries that its folder has shown already.
             Decision::Place(_) | Decision::Remove
                 if self.adopts_former()
                     && let Some(base) = &row.base
+                    // This is the made-up base of a file that is neither an edit nor the log's current version. With a
+                    // real base, the entry that changes the file says since when it waits.
                     && base.is_superseded() =>
             {
                 self.inbound.unplaced.insert_overdue(base.id);
@@ -302,7 +304,8 @@ impl Engine {
                 return self.hash_locally(id, row);
             }
             // An offer would send the bytes to other nodes. So the two checks that can keep a new file on this host
-            // come first: it was there before the host joined, or it lies below an undecodable ignore file.
+            // come first: it was there before the host joined, or it lies below an undecodable ignore file. A row with
+            // a base is a file that the log has, and its change is an ordinary edit.
             if (row.base.is_none() && self.handle_existing_file(id, row)?)
                 || self.withholds_new(id, row)?
             {

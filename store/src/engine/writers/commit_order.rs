@@ -101,7 +101,9 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let Some(directory) = self.own_directory(id)? else { return Ok(false) };
         let Some(row) = self.row(id)? else { return Ok(false) };
-        // This is true only for a successor in a service that can afford to wait. Any other goes like an ordinary file.
+        // A successor is held back only in a service's directory, since elsewhere other hosts may be serving the file.
+        // Nor is one held back that other files may depend on, such as an ignore file: the database waits for those
+        // files, which would be a cycle. All such successors go like ordinary files.
         let is_successor = self.goes_with_databases(id)?;
         if is_successor {
             // This takes it off the list of large files that later changes wait for, although it is not sent. It waits
@@ -233,8 +235,9 @@ impl Engine {
                     && !self.waits_for_deletions(id)
             }
             Awaited::Databases => {
-                // A database with a copy on its way is unsent even if its row has no pending work (`is_unsettled`). A
-                // change that the log refuses would hold the deletion up for ever.
+                // A row with a copy may have no pending work (`is_unsettled`) until the copy is compared with its file
+                // at the end of a pass. Without `has_copy`, a deletion could overtake the commits made since the copy.
+                // A refused change is not proposed again as it is, and would hold the deletion up for ever.
                 self.has_copy(id) || (self.pending.is_unsettled(id) && !self.pending.is_refused(id))
             }
         })
@@ -268,6 +271,8 @@ impl Engine {
         let mut unsent = BTreeSet::new();
         for id in self.pending.ids().chain(self.contents.snapshots.ended()).collect::<Vec<_>>() {
             if self.path_of_row(id)?.is_some_and(|path| path.is_within(&directory))
+                // Databases wait only for files, and deletions only for databases. Two databases that waited for each
+                // other would never be sent.
                 && self.is_database(Some(id))? == (kind == Awaited::Databases)
                 && self.is_unsent(id, kind)?
             {

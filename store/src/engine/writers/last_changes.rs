@@ -78,6 +78,7 @@ impl Engine {
     /// the lock has expired.
     pub(in crate::engine) fn has_turn_to_finish(&self) -> bool {
         let records = self.index.services().all().iter();
+        // Only the writer's changes count. Another host has nothing to finish, and may pause.
         let own = records.filter(|record| self.writers.own.contains(&record.directory));
         own.filter_map(|record| record.turns.last())
             .any(|turn| !turn.is_sent || self.index.locks().get(turn.token).is_some())

@@ -183,6 +183,7 @@ impl Engine {
 
     /// Notes that the file of a row existed at the moment of a copy.
     fn need(&mut self, id: LocalId, path: &RelPath) -> Result<(), Fatal> {
+        // A directory is not needed itself. It lingers for the needed files below it (`can_save_copy`).
         let is_file = |row: &Placed| row.seen.is_some() && !row.is_seen_directory();
         let Some(row) = self.row(id)?.filter(is_file) else { return Ok(()) };
         // A file is needed only if the log lacks it at this path. That includes a renamed one, since an upload may have

@@ -246,7 +246,8 @@ impl Engine {
     }
 
     /// Fails the flushes that may have been waiting for the change, since their success would claim that it is
-    /// replicated. Unless one of them was of more than the writer's directory, the next such flush fails too.
+    /// replicated. If none of them was of a path above the writer's directory, the next flush of such a path fails too.
+    /// Its client would otherwise never learn of the loss.
     fn report_set_aside(&mut self, fence: &Fence) {
         let answer = self.set_aside_answer(&fence.path);
         if !self.clients.barriers.flushes.give_up_at(&fence.path, &answer) {

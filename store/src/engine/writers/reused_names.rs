@@ -100,6 +100,8 @@ impl Engine {
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(()) };
         // A directory that was swapped with another one turns up elsewhere, with its files; `PAIRED` says that the
         // other half of the rename is in the folder. Taken for deleted, it would spoil copies for nothing.
+        // A swapped file does count as deleted: its row stays at the name and gets the other file, while the row of a
+        // directory moves with it.
         let is_swapped = row.is_seen_directory() && hint.has(Hint::PAIRED);
         // The event comes only once, so a deletion that an earlier look has reported counts too.
         let is_deleted =
@@ -148,8 +150,9 @@ impl Engine {
             self.row_loses_file(id)?;
             self.succeed(id)?;
         }
-        // `WENT` says that the name had disappeared, which is so even if the same file is back. Without it, the caller
-        // would take a reused name for an overwrite.
+        // `WENT` says that the name had disappeared, which is so even if the same file is back. The watcher reports
+        // that only once. If the old or the new entry is a directory, `took_name` needs it to reuse the row. Otherwise
+        // it would make a second row, and wait for the deleted entry to turn up elsewhere.
         Ok(if is_outdated { hint.with(Hint::WENT) } else { hint })
     }
 

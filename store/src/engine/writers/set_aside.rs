@@ -29,7 +29,8 @@ const FILES: &str = "files";
 /// The entry of the list for a database that is still in use. A copy would be outdated by its next commit. So it is not
 /// replaced until its programs have closed it, and is set aside then.
 pub(super) const KEPT_WHEN_CLOSED: &str = "kept-when-closed";
-/// A change after so long a pause begins a new set.
+/// A change after so long a pause begins a new set. The name of a set has the time of its first change, which would
+/// otherwise say nothing about when the later ones were made.
 const PAUSE_MS: u64 = 60_000;
 /// So many of the oldest sets are kept, and as many of the newest. A program that runs on the wrong host must neither
 /// fill the disk nor push out what a takeover left.
@@ -171,9 +172,12 @@ impl Engine {
         let is_leaf = row.seen.as_ref().is_some_and(|seen| seen.stat.kind != Kind::Directory);
         let is_in_service = self.index.services().position_above(&path).is_some();
         let is_filled = row.seen.as_ref().is_some_and(|seen| seen.stat.size > 0);
+        // Only then could data be lost. Without `has_bytes`, the log has the content. A directory has a size but no
+        // data, and an empty file has none either.
         let has_contents = has_bytes && is_leaf && is_filled;
-        // In a service, a change without bytes loses no data, and package scripts make such changes on every standby. A
-        // database in use has bytes, although they are kept only later.
+        // Outside a service every change counts, so that the admin learns that even a deletion or a `chmod` was undone.
+        // In a service, package scripts make changes without contents on every standby, so those would raise an alarm
+        // at each upgrade. A database in use has contents, although they are kept only later.
         let is_problem = !is_in_service || has_contents || what == KEPT_WHEN_CLOSED;
         let mut attempt = |is_new| {
             let set = self.open_set(is_new, is_problem)?;
@@ -238,7 +242,7 @@ impl Engine {
         let open =
             self.writers.set.as_mut().filter(|open| !is_new && now_ms < open.used_ms + PAUSE_MS);
         // A problem must not hide in a set that raises no alarm. A harmless change may join any set, but must not bring
-        // back a deleted one that was a problem.
+        // back a deleted one that was a problem, or the alarm that the admin has just ended would return.
         let fits = |set: &Name| match (is_problem, lacks_contents(set)) {
             (true, lacks) => !lacks,
             (false, lacks) => lacks || sets.look(set).may_exist(),
@@ -281,7 +285,9 @@ impl Engine {
         };
         let in_state = Found::from(self.disk.state.dir()).and_then(|state| sets_in(&state));
         let near = self.disk.state.near().map_or(Found::Absent, |(near, _)| sets_in(near));
-        // It is absent only if both places are known to lack it.
+        // If `near` is known to lack it, the state directory decides, so a failed look there is not taken for absence.
+        // Sets that an earlier run has left in the state directory count too, since they are never moved. But if both
+        // places have the directory, only that one is returned, and the sets in `near` are missed.
         if in_state.surely_exists() || !near.may_exist() { in_state } else { near }
     }
 
@@ -305,6 +311,7 @@ impl Engine {
                 .into_iter()
                 .partition(|line| is_change_in(line, &request.directory));
             count += u64::try_from(own.len()).unwrap_or(0);
+            // A listing must delete nothing. A set without changes in this directory was not asked about, so it stays.
             if request.action == LostAction::List || own.is_empty() {
                 continue;
             }

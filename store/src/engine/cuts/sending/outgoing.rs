@@ -137,6 +137,8 @@ impl OutgoingCut {
         self.offers.contains_key(&ticket)
     }
 
+    /// Whether a part is of this cut: of the same turn (`token`), and not of an abandoned cut of that turn (`number`).
+    /// Counting another cut's part would make this one skip steps, or seem to be in the log.
     pub(super) fn has_part(&self, part: &CutPart) -> bool {
         (self.token, self.number) == (part.token, part.number)
     }
@@ -247,6 +249,8 @@ impl OutgoingCut {
     /// smallest majority stands for all. `None` if nothing was offered.
     fn holders(&self, quorum: &Quorum) -> Option<BTreeSet<NodeId>> {
         let all = || self.offers.values().map(|offer| &offer.holders);
+        // The holders of any file would do while the members stay the same. The smallest set has the fewest to spare,
+        // so the leader is likeliest to refuse it after a change of members. That is no proof for the other files.
         let fewest: BTreeSet<_> =
             all().min_by_key(|holders| holders.len())?.iter().copied().collect();
         let mut common = fewest.clone();

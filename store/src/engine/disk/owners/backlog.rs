@@ -68,7 +68,8 @@ impl Backlog {
         !self.due.is_empty()
     }
 
-    /// The next row to correct. Due rows come before repeated attempts. A round begins only when the last one is over.
+    /// The next row to correct. Due rows come before repeated attempts. A round begins only when the last one is over,
+    /// or the rows that are left of it would be listed twice.
     pub(super) fn next(&mut self, now_ms: u64) -> Option<LocalId> {
         if self.retries.is_empty() && now_ms >= self.next_round_ms {
             self.retries.extend(self.delayed.keys());
@@ -86,7 +87,7 @@ impl Backlog {
         };
     }
 
-    /// The rows that were tried, and whose files are still wrong.
+    /// The rows that were tried, and whose files are still wrong. The file of an `Unseen` row is right already.
     pub(super) fn uncorrected(&self) -> impl Iterator<Item = (LocalId, Delay)> {
         self.delayed
             .iter()

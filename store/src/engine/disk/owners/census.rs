@@ -1,5 +1,5 @@
-//! Counts the rows by the accounts that they use. A change of the host's accounts is compared with these few counts, not
-//! with every file.
+//! Counts the rows by the accounts that they use. A change of the host's accounts is compared with these few counts,
+//! not with every file.
 
 use std::collections::BTreeMap;
 

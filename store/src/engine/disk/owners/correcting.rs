@@ -81,8 +81,10 @@ impl Engine {
     }
 
     fn may_correct(&self) -> bool {
-        // Before the end of the first walk, a user's changes may be unknown. A halt that stops placing stops these
-        // writes too. And after a crash, a correction without its note would be sent as a user's `chown`.
+        // `has_scanned`: the first walk judges the damage of a power outage by change times. A correction before that
+        // would give a torn file a new one, and its bytes could be sent as a user's edit.
+        // `Place`: a halt that forbids writes to the folder forbids these too.
+        // `is_saved`: after a crash, a correction without its note would be sent as a user's `chown`.
         self.has_scanned() && self.may(Activity::Place) && self.disk.owners.stand_ins.is_saved()
     }
 
@@ -188,8 +190,7 @@ impl Engine {
                 .map(Delay::Unseen));
         }
         // Giving the row the new change time vouches for its content, so no edit may have come before or during the
-        // correction. A directory has no content.
-        // Otherwise later looks would find the file unchanged, and that edit would never be sent.
+        // correction. Later looks would find the file unchanged, and never send that edit. A directory has no content.
         let is_content_known = after.kind == Kind::Directory
             || (is_unchanged(seen, &before) && after.same_content_hint(&before));
         // `is_settled` is false while the row may have a change that the log lacks, such as an awaited look, or damage

@@ -18,7 +18,9 @@ fn inherit(kind: AccountKind, seen: &mut Seen, other: &Seen) {
     let Some((owner, theirs)) = seen.owner.as_mut().zip(other.owner.as_ref()) else { return };
     let account = theirs.get(kind);
     let has_same_number = other.stat.ids().get(kind) == seen.stat.ids().get(kind);
-    // Root is never missing, and a placeholder for a name that is not known yet is no account.
+    // Root is never missing. Taken from a set-group-ID directory, it would replace the account that `seen` has just
+    // inherited from its other hard link. A placeholder for a name that is not known yet (`is_unnamed`) is no account,
+    // and would keep the file from being sent.
     let may_be_missing = account.id() != 0 && !account.is_unnamed();
     // `other` says nothing about any other number, and a user's `chown` to one has to be sent. An equal account needs
     // no change. `principal` is the name, or the number of an account without one. It leaves out the number that a

@@ -106,7 +106,8 @@ impl Owners {
                 let holder = self.accounts.principal(kind, number)?;
                 // Only an entry that is there stays. A new one could give rights to a stranger who has the number now.
                 let is_on_disk = present.named().any(|entry| entry == (kind, &number));
-                // If the lists name the number's present holder too, the entry on the disk is that account's own.
+                // If the lists name the number's present holder too, the entry on the disk is that account's own. One
+                // number would otherwise stand for two accounts, which may have different rights.
                 let is_holders_entry = wanted.named().any(|entry| entry == (kind, &holder));
                 if is_on_disk && !is_holders_entry {
                     kept.insert((kind, who.clone()), number);

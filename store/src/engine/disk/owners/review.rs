@@ -125,10 +125,9 @@ impl Engine {
             }
         }
         let Owners { verdicts, stand_ins, .. } = &mut self.disk.owners;
-        // Every use is judged, so the loans of a version that did not note them have their notes now. A folder of
-        // root's files has no uses, and needs no file of notes.
-        // With a look-up still open, a loan could stay without a note, and a later account with its number would gain
-        // the files.
+        // An older release did not note its loans. They all have notes once every use is judged (`is_complete`). With a
+        // look-up still open, a loan could stay without one, and a later account with its number would gain the files.
+        // The test for any verdict only saves writing the file of notes where there are no uses, as when root owns all.
         if verdicts.is_complete() && verdicts.all().next().is_some() {
             stand_ins.complete_loans();
         }

@@ -45,6 +45,8 @@ impl Notes {
     fn keep_listed(&mut self, mut used: BTreeSet<(AccountKind, Principal)>) {
         self.listed.retain(|account, _| used.contains(account));
         used.retain(|account| {
+            // An unrecorded account stays so although it has a note. The note is written before its correction, so the
+            // entries may still be absent, and that would be sent as a user's removal.
             self.unrecorded.contains(account) || !self.listed.contains_key(account)
         });
         self.unrecorded = used;
@@ -202,7 +204,8 @@ impl StandIns {
     ) -> Result<bool, AccountUnknown> {
         let key = (kind, who.clone());
         let id = accounts.id_of(kind, who)?;
-        // The account is missing, so its entries count as left out, which the `None` below records.
+        // The account is missing, so its entries count as left out, which the `None` below records. That calls for the
+        // same correction when the account comes, so removing the mark only saves a second note.
         if id.is_none() {
             self.current.unrecorded.remove(&key);
         }

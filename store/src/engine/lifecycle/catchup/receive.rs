@@ -87,6 +87,8 @@ impl Engine {
         bytes: &[u8],
     ) -> Result<(), Fatal> {
         let receiver = self.lifecycle.catchup.receiver.as_mut();
+        // A page from another node is a late one of an earlier transfer. As the first page after a restart, it would
+        // tie the import to a state that the present sender may not have.
         let Some(receiver) = receiver.filter(|receiver| receiver.from == from) else {
             return Ok(());
         };
@@ -149,8 +151,10 @@ impl Engine {
         let had_rules = !self.sightings.ignoring.is_empty();
         self.find_rules()?;
         self.rules_changed()?;
+        // The new state may have other snapshots, whose contents this node would otherwise not look for.
         self.keeping.start_over();
-        // Its files need a checkpoint, also if no entry follows.
+        // Any count above zero asks for a checkpoint. If no entry follows, nothing else might, and the files that are
+        // placed for this state would stay unsynced.
         self.lifecycle.bytes_since_checkpoint += 1;
         // The old versions of the skipped entries have to be fetched.
         self.begin_backfill(before)?;
@@ -182,9 +186,10 @@ impl Engine {
         // `is_live`: the start is past the entry that opens this run, so disk and log are being compared. Otherwise
         // that entry, or `open_run` below, begins the comparison.
         if self.is_live() {
-            // The state may include this node's proposal in flight, and other members, who make another majority for
-            // offers.
+            // The state may include this node's proposal in flight. Its entry is never applied here, so the flight
+            // would not end, and no further change would be sent.
             self.land_in_state()?;
+            // The state may have other members. Offers would otherwise wait for a majority of the former ones.
             self.regroup_offers();
             // The watcher reported no changes where an ignore rule applied, and the new state may lack that rule.
             if had_rules {

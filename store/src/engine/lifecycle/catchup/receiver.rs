@@ -102,7 +102,7 @@ impl StateReceiver {
         }
         self.unanswered += 1;
         // One lost answer is no reason to leave `from`: another node may not have this position, and the transfer would
-        // begin again.
+        // begin again. If `from` is the leader, no better node is known, and it is asked again.
         if self.unanswered > SILENT_MAX && self.from != self.leader {
             log::info!("event=state_giver_silent from={} leader={}", self.from, self.leader);
             self.from = self.leader;

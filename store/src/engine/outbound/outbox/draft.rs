@@ -94,6 +94,7 @@ impl Draft {
 
     /// Adds an operation, whose paths and contents have so many bytes.
     pub(super) fn push(&mut self, op: Op, flight: Flight, bytes: usize) {
+        // `Replace` is left out, even if it makes a directory: that keeps the file's id, by which its entries name it.
         if let (Flight::Row(row), Op::Create { .. } | Op::CreateApart { .. }) = (&flight, &op)
             && let Ok(at) = u32::try_from(self.ops.len())
         {

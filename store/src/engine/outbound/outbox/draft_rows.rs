@@ -222,8 +222,8 @@ impl Engine {
     ) -> Result<Option<Drafted>, Fatal> {
         let Some(base) = &row.base else { return Ok(None) };
         // A rename must neither overtake the rules that would ignore it, nor escape the hold that it is in for making
-        // many files ignored. But a rename that an ignore file needs cannot wait for that file's rules. A held
-        // overwrite may be renamed, since that displaces no content.
+        // many files ignored. But a rename that an ignore file needs (`is_for_rules`) goes first, or the two would wait
+        // for each other. A held overwrite may be renamed, since that displaces no content.
         let waits = !draft.is_for_rules && self.waits_for_rules(id, row, &draft.rules)?;
         if waits || self.is_held_rules(id) {
             return Ok(None);
@@ -387,6 +387,8 @@ impl Engine {
             return Ok(Drafted::Blocked(Blocker::Directory));
         };
         let path = at.path.clone();
+        // The budget stops programs on two hosts that rewrite a file whenever it arrives, and would fill the log for
+        // ever. It counts versions, so only a new content spends it. Renames and attributes are not limited.
         let is_answer = parts.content == Part::Change && self.is_by_another(base.id)?;
         if is_answer && let Err(rate) = self.outbound.traffic.pace.check(&path, self.clock.now_ms) {
             return Ok(Drafted::Blocked(Blocker::RateLimit(rate)));

@@ -2,8 +2,8 @@
 //!
 //! The search puts a row into a *draft*, the next proposal, after the rows that it needs. The answers describe the log
 //! as it will be with the draft so far. For each row they say `Stay` (it sends no change of place or kind, so nothing
-//! waits for it), `Waits` (it cannot go now, and neither can what depends on it), `Delete` or `Stand` (it gets a
-//! place).
+//! waits for it; an edit is still drafted), `Waits` (it cannot go now, and neither can what depends on it), `Delete` or
+//! `Stand` (it gets a place).
 
 use pickbox_types::name::Name;
 use pickbox_types::reconcile::{Agreed, Base, Part};
@@ -108,7 +108,8 @@ impl Engine {
     ) -> Result<PlannedChange, Fatal> {
         let place = self.place_of(row)?;
         // A user moved it only if its place differs from both. If only the log has moved it or changed its kind since
-        // the base, this disk follows the log.
+        // the base, this disk follows the log. If both have made the same move, the log has the name already, and there
+        // is nothing to free or to wait for.
         let moved = place != base.view.place && place != agreed.view.place;
         let was = LoggedState {
             kind: kind_of(&agreed.view.body),
@@ -124,8 +125,8 @@ impl Engine {
         if !moved && kind == was.kind {
             return Ok(PlannedChange::Stay);
         }
-        // Its new directory has itself gone missing, so its path is not known. `is_standing` checks all directories
-        // above it.
+        // Its new directory, or one above, has itself gone missing, so its path is not known. A mere change of kind
+        // need not wait for that, since it sends no place.
         if moved && !self.is_standing(row.parent)? {
             return Ok(PlannedChange::Waits(Blocker::Directory));
         }
@@ -161,13 +162,15 @@ impl Places for Drafting<'_> {
     fn planned_change(&mut self, id: LocalId) -> Result<PlannedChange, Fatal> {
         let Self { engine, draft, top, is_large } = self;
         let is_large = *is_large;
-        // The log cannot take a refused row, so others would wait for it for ever.
+        // A row in the draft (`is_done`) has made its change, although the index does not show it yet. Others would ask
+        // for it to go first again and again. The log cannot take a refused row, so others would wait for it for ever.
         if draft.is_done(id) || engine.pending.is_refused(id) {
             return Ok(PlannedChange::Stay);
         }
         let Some(row) = engine.row(id)? else { return Ok(PlannedChange::Stay) };
         if row.parent == LocalId::QUARANTINE {
-            // The engine moved it out of the folder, not a user.
+            // The engine moved it out of the folder, not a user. Its directory and name are those in quarantine, so an
+            // order by them would be for a place that the log never gets.
             return Ok(PlannedChange::Stay);
         }
         // It has left its place, or another row has taken its name. It is not known yet whether it was renamed or

@@ -82,6 +82,7 @@ impl Busiest {
                     let Count { now, error_now, .. } = *count;
                     *count = Count { before: now, error_before: error_now, ..Count::default() };
                 }
+                // A path without bytes in the hour that has ended would only take up a place.
                 self.counts.retain(|_, count| count.before > 0);
             }
             _ => *self = Self::default(),
@@ -99,6 +100,7 @@ impl Busiest {
             let before = u128::from(before) * left_ms / u128::from(HOUR_MS);
             let now = count.now.saturating_sub(count.error_now);
             let bytes = now.saturating_add(u64::try_from(before).unwrap_or(u64::MAX));
+            // A path whose bytes have slid out of the hour is not named as busy.
             if bytes > 0 {
                 all.push((path.clone(), bytes));
             }

@@ -46,6 +46,8 @@ impl Engine {
         }
         let mut review = Vec::new();
         for touch in touched {
+            // Without `before`, a deleted or renamed ignore file would keep its rules. Without `after`, a new one would
+            // get none, and the files that it names would be sent.
             if is_file(&touch.before) || is_file(&touch.after) {
                 review.extend(self.rule_file_touched(change, touch)?);
             } else if !self.sightings.ignoring.is_empty() {
@@ -53,6 +55,7 @@ impl Engine {
                 review.extend(self.directory_touched(touch));
             }
         }
+        // No rule has changed and no directory has moved, so no file can have lost its rule.
         if review.is_empty() {
             return Ok(());
         }
@@ -114,7 +117,8 @@ impl Engine {
 
         let now = self.sightings.ignoring.files.get(&touch.id);
         Ok(match (&former, now) {
-            // Unknown rules ignored everything below them, so any others ignore less.
+            // Unknown rules ignored everything below them, so any others ignore less. If `dir` differs, the former
+            // directory needs a review too, which only the last case gives.
             (Some(old), Some(new)) if were_unknown && old.dir == new.dir => {
                 // This comes before the next case: equal contents would skip the review, although the bytes may have
                 // arrived now and the files below are still passed over.
@@ -138,6 +142,7 @@ impl Engine {
     /// Notes that the log moved a directory: to an ignored path perhaps, or from one.
     fn directory_touched(&mut self, touch: &Touched) -> Option<(FileId, RuleChange)> {
         let after = touch.after.as_ref().filter(|after| after.body == Body::Directory)?;
+        // A new directory has no former path, so nothing in it was judged by other rules.
         let before = touch.before.as_ref()?;
         if (before.parent, &before.name) == (after.parent, &after.name) {
             return None;

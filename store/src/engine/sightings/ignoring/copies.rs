@@ -169,7 +169,8 @@ fn copy_files(
     staging: &Dir,
 ) -> Result<(), NotCopied> {
     for (original, draft) in files {
-        // Beside the side file of another database, the copy would be corrupted by the first program that opens it.
+        // If one name is taken, no file is copied. It may be the write-ahead log of another database, which the first
+        // program to open the copy would apply to it. A failed look may hide such a file, so it ends the copy too.
         if to.look(&original.name).known()?.is_some() {
             return Err(FolderError::Exists(to.path().join(&original.name)).into());
         }

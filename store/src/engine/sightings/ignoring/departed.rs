@@ -20,7 +20,8 @@ const DEPARTED_MAX: usize = 16_384;
 /// that left between a move and its search needs them, and the watcher reports that soon.
 const RECENT_MAX: usize = 256;
 const RECENT_MS: u64 = 5_000;
-/// The most former paths by which one directory is judged.
+/// The most former paths by which one directory is judged. This bounds the work for each of its entries. The oldest
+/// paths are left out, so a file that was ignored only at one of those is not protected.
 pub(super) const FORMER_PATHS_MAX: usize = 8;
 
 /// A path that a directory had, with the rules of that time.
@@ -109,8 +110,10 @@ impl Departures {
         self.departed.get(&key)
     }
 
-    /// A directory is back at a path that it had lost to another one.
+    /// A directory is back at a path that it had lost to another one. That departure is forgotten, or its outdated
+    /// rules would judge the directory at its next move.
     pub(super) fn returned(&mut self, key: DirectoryKey, path: &RelPath) {
+        // Another path is from an earlier move that was not searched yet. It stays: nothing else protects those files.
         if self.left_by(key).is_some_and(|former| former.path == *path) {
             self.found(key);
         }
@@ -156,6 +159,8 @@ impl Departures {
                 let came_after_successor = at.succeeded_at.is_some_and(|first| first <= number);
                 took_its_path || came_after_successor
             };
+            // `paths` goes back in time, so its last one is closest to this move, and is tried first. The directory was
+            // at only one path before the move, so the first that lies at or below `to` gives the answer.
             let mut carried = paths.iter().rev().filter(|at| !is_of_successor(at));
             let earlier = carried.find_map(|at| at.path.rebased(to, &from.path));
             if let Some(path) = earlier

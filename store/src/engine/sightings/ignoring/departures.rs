@@ -242,7 +242,8 @@ impl Engine {
         let Some(key) = self.key_of(id)? else { return Ok(()) };
         let departures = &self.sightings.ignoring.departures;
         let Some(former) = departures.left_by(key).cloned() else { return Ok(()) };
-        // If it was moved again, it is searched when it is found.
+        // If it was moved again, it is searched when it is found. After a failed look it may still be here, and no
+        // further move would bring a search. So that begins now, and leaves the whole directory as a gap.
         if !Found::from(self.dir(id)).may_exist() {
             return Ok(());
         }
@@ -562,8 +563,8 @@ impl Engine {
         // The journal has intents only for the engine's own moves.
         self.directory_has_path(id, MovedBy::Log)?;
         self.save_pins();
-        // This start removes the journal with the intent, so a further one could not repeat the search. A loss that is
-        // noted already has its own search, and may be the greater one.
+        // Pins that could not be saved count as lost: this start removes the journal with the intent, so a further one
+        // could not repeat the search. A loss that is noted already has its own search, and may be the greater one.
         if !self.save_new_pins() && self.sightings.ignoring.loss.is_none() {
             self.note_pin_loss(Lost::Rows)?;
             self.load_pin_loss()?;

@@ -70,6 +70,8 @@ impl Engine {
     pub(in crate::engine) fn edited_rules(&mut self) -> Vec<LocalId> {
         let edited = &mut self.sightings.ignoring.edited;
         let pending = &self.pending;
+        // In each of these states the rules may still reach the log: a held edit may be approved, and a file that is
+        // being read is queued afterwards. Dropping them would let the secrets that they cover be sent first.
         edited.retain(|id, _| {
             pending.is_ahead(*id) || pending.is_held(*id) || pending.awaits_look(*id)
         });

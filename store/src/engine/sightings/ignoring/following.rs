@@ -208,8 +208,8 @@ impl Engine {
         }))
     }
 
-    /// Whether an entry is a side file, or a database that lacks commits without its side files. Beside another
-    /// database, a side file would corrupt that.
+    /// Whether an entry is a side file, or a database that lacks commits without its side files. A copied side file
+    /// could corrupt a different database that has the same name in the new directory.
     fn belongs_to_open_database(&mut self, stray: &Stray) -> bool {
         let Stray { key: (_, name), directory, .. } = stray;
         // An empty side file holds no commits, so the database is whole without it. One that cannot be examined counts
@@ -344,7 +344,8 @@ impl Engine {
             let row = self.row_of_directory(key.0)?;
             let row = row.filter(|id| self.look(*id, &key.1).may_exist());
             let Some(directory) = row.map_or(Ok(None), |id| self.path_of_row(id))? else {
-                // Before that, the directory may just not have been found yet.
+                // Until the first scan ends, the directory may just not have been found yet. Without its trail, a
+                // copied original would keep that directory from being deleted.
                 if self.has_scanned() {
                     self.sightings.ignoring.trails.remove(&key);
                 }

@@ -83,7 +83,9 @@ impl Gaps {
         self.all.iter().any(|rest| rest.pinning == Pinning::Unvouched)
     }
 
-    /// Whether the file may lack a gap. The search after a loss of the pins is noted in the index instead.
+    /// Whether the file may lack a gap. The journal is not written meanwhile: a restart would find the moved directory
+    /// without its gap, and send its ignored files. An `Unvouched` search is noted in the index instead, so it is no
+    /// reason to hold the journal back, as on a full disk.
     pub(super) fn has_unsaved(&self) -> bool {
         self.is_unsaved && self.all.iter().any(|rest| rest.pinning != Pinning::Unvouched)
     }

@@ -108,15 +108,16 @@ impl Engine {
         let both = self.row_of_directory(home.directory)?.zip(self.resolve_local(&home.path)?);
         let Some((source, target)) = both else { return Ok(None) };
         let file = self.index.resolve(&home.path)?;
-        // The log must have the target at that path: a directory that is only on this disk may still lose the name. And
-        // both must be in the folder at the paths of their rows, and not missing or in quarantine. Without `is_some`, a
-        // target that the log lacks would pass, as `None` equals `None`. A source that is back at its own path has
-        // nothing to hand over. `is_standing` says that a directory's path still leads to it; otherwise files would be
-        // moved in another directory that has this path now.
+        // A source that is back at its own path has nothing to hand over.
         let is_ready = source != target
+            // The log must have the target at that path: a directory that is only on this disk may still lose the name.
+            // Without `is_some`, a target that the log lacks would pass, as `None` equals `None`.
             && file.is_some()
             && self.file_of(target)? == file
+            // A source in quarantine counts as standing, but has no path. Its entries would be matched against the
+            // ignore rules under a wrong one, and could be given up as no longer ignored.
             && self.path_of_row(source)?.is_some()
+            // Each path must still lead to its directory, or files would be moved in another one that has it now.
             && self.is_standing(source)?
             && self.is_standing(target)?;
         Ok(is_ready.then_some((source, target)))
@@ -325,6 +326,8 @@ impl Engine {
             .known()
             .map_err(WaitReason::Blocked)?
             .is_some();
+        // If both entries wait for each other's name, neither name would ever become free, so they swap. An exchange
+        // needs an entry on both sides, hence `is_taken`.
         let is_exchange = is_taken && opposite.contains(entry);
         // After `cp -a site new`, the target has a replicated copy of another host's file. This host's own file
         // replaces that, but never one that was made or edited here.

@@ -221,11 +221,13 @@ impl Engine {
             // Any other entry must be a directory that is kept itself.
             let Some((there, _)) = self.row_at(id, &name)? else { return Ok(false) };
             if !self.sightings.ignoring.kept.contains(&there) {
-                // The log has deleted this entry, and nothing is under way for it. Its removal may have been passed
-                // over while another directory's rules applied to this path, so it is queued again.
+                // If the log has deleted this entry, its removal may have been passed over while another directory's
+                // rules applied to this path. So it is queued again, or it would stay and keep this directory.
                 if let Some(file) = self.file_of(there)?
                     && self.index.record(file)?.is_none()
+                    // Work of its own, such as a look or an edit to send, comes first: the removal would wait for it.
                     && self.pending.reason(there).is_none()
+                    // A removal that is queued, or was tried and waits, is not lost, and needs no further attempt.
                     && self.inbound.unplaced.since_of(file).is_none()
                 {
                     self.inbound.unplaced.insert(file);
@@ -245,6 +247,7 @@ impl Engine {
         name: &Name,
     ) -> Result<bool, Fatal> {
         match error {
+            // A kept directory need not be ignored itself, but its ignored files keep it from giving up the name.
             FolderError::Exists(_) if self.kept_at(parent, name)?.is_some() => Ok(true),
             FolderError::Exists(_) => {
                 let Some(path) = self.path_of_row(parent)? else { return Ok(false) };
@@ -399,6 +402,8 @@ impl Engine {
             self.make_hidden_directory(record.parent)?;
         }
         if let Some(parent) = self.row_of(record.parent)?
+            // A user here may have deleted the new parent, or replaced it by a file. If it is ignored, placing does not
+            // make it again, so a directory would wait for the move in vain.
             && self.is_directory(parent)?
         {
             let moved = or_waits(self.relocate(local, record))?;

@@ -39,11 +39,13 @@ impl Engine {
             if stat.kind == Kind::Special {
                 // A socket that a program listens on stays. One that the daemon may not test (`Private`) goes like a
                 // dead one, as it would with `rm -r` on this host: unlike in `remove_dead_socket`, a user has asked to
-                // delete it. Pipes and devices always stay.
+                // delete it. Pipes and devices always stay: `socket_state` tests only sockets, so nothing shows that
+                // they are unused.
                 if let Some(SocketState::Dead | SocketState::Private) = dir.socket_state(&name) {
                     drop(dir.unlink(&name));
                 }
             } else if let Some(entry) = key.map(|key| (key, name.clone()))
+                // This first test only saves opening the files that were not copied or have changed.
                 && self.is_superseded(&entry, &stat)
                 // A program that has it open for writing would go on writing into a deleted file. The metadata is read
                 // again after that test, or a write whose program has just closed the file would be lost.
@@ -116,7 +118,7 @@ impl Engine {
     }
 
     /// Tries again to remove all directories that were kept for ignored files, the deepest first. A change of the rules
-    /// may have made those files disposable.
+    /// may have made those files disposable. A parent that was tried first would still be kept by its subdirectory.
     pub(in crate::engine) fn try_all_kept(&mut self) -> Result<(), Fatal> {
         let mut kept = Vec::new();
         for id in &self.sightings.ignoring.kept {

@@ -179,6 +179,7 @@ impl Engine {
             // The work files of package managers are ignored without a line. But a name of rpm is ignored only for a
             // while, so it may have needed a pin.
             || (rpm_digits(name.as_bytes()).is_none() && self.is_work_file(path, is_directory)?)
+            // Only a real line counts. An entry that merely awaits an ignore file would get no pin, and be sent later.
             || self.sightings.ignoring.here.certainly_by(path, is_directory).is_some()
             // In a directory of another writer, this host's changes are set aside, which takes them out of the folder,
             // and are never sent. `Reach::Entry` leaves out the directories above it, whose other entries have to be
@@ -270,7 +271,8 @@ impl Engine {
         for above in std::iter::successors(Some(parent), |below| Some(below.split()?.0)) {
             let id = self.index.resolve(&above)?;
             let record = id.map_or(Ok(None), |id| self.index.record(id))?;
-            // A directory may have moved if the log lacks it, or if it got its name after its creation.
+            // A directory may have moved if the log lacks it, or if it got its name after its creation. The root never
+            // moves.
             has_moved |= !above.is_root()
                 && id.zip(record).is_none_or(|(id, record)| record.named > id.index);
             for rules in self.former_rules_in(&above)? {
@@ -300,6 +302,7 @@ impl Engine {
     /// search then enters the directory, and what it cannot list stays a gap until it can be judged.
     fn is_or_has_known_inode(&self, parent: &Dir, name: &Name, stat: &Stat) -> Result<bool, Fatal> {
         let row = self.tables()?.of_inode(stat.ino)?;
+        // Inode numbers are used again. Without `same_inode`, a secret could pass for a replicated file and be sent.
         if row.map_or(Ok(None), |id| self.seen_stat(id))?.is_some_and(|seen| seen.same_inode(stat))
         {
             return Ok(true);
@@ -339,7 +342,8 @@ impl Engine {
         }
         let current = self.index.resolve(path)?.map_or(Ok(None), |id| self.index.record(id))?;
         let ended = self.index.ended_at(path)?;
-        // It left the cluster by a rule, and each host has kept its own. So the past does not make it a replicated file.
+        // It left the cluster by a rule, and each host has kept its own file. If its old version counted, that file
+        // would get no pin, and the adoption would treat a private file as a replicated one.
         let was_untracked =
             ended.first().is_some_and(|change| change.more.note == Some(ChangeNote::Untracked));
         // If the log has a file at that path again, the path is replicated, and the versions count.

@@ -61,7 +61,9 @@ impl Engine {
                 self.set_meta(STORED_ROW, &[])?;
                 Some(pins)
             }
-            // Neither the other file nor the index knows of any pins, so this host never had one.
+            // Neither the other file nor the index knows of any pins, so this host never had one. Each alone could miss
+            // a loss, and pinned secrets would be sent: `paths` may be lost together with the pins, and `STORED_ROW` is
+            // durable only from the next checkpoint on.
             Found::Absent if paths.is_empty() && self.meta(STORED_ROW)?.is_none() => {
                 Some(Pins::default())
             }
@@ -169,6 +171,7 @@ impl Engine {
             }
         }
         for (name, pin) in inherited {
+            // After a failed look the file may be there, and without the pin it would be sent.
             let is_there = self.look(id, &name).may_exist();
             if is_there && self.index.resolve(&path.join(&name))?.is_none() {
                 self.sightings.ignoring.pins.insert(key, name, pin);
@@ -334,6 +337,7 @@ impl Engine {
             // The search after a loss of the pins (`Unvouched`) has to wait for all rules, so it has its own call.
             self.search_gaps_of(|rest| rest.pinning != Pinning::Unvouched)?;
             self.search_after_pin_loss()?;
+            // A gap that is left needs a further check, which searches it again.
             is_undecided |= !self.sightings.ignoring.gaps.is_empty();
             // A pin may have come to a path with `unignore=always` by a move of its directory.
             self.release_pins_by_rule()?;

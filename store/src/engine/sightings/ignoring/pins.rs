@@ -90,6 +90,8 @@ impl RuleEdit {
     pub(super) fn applied_to(&self, former: &Arc<Ignored>) -> Arc<Ignored> {
         let [old, new] = &self.versions;
         // If its directory has moved since, the file is known by its parsed rules, which all sets of rules share.
+        // But a start parses the stored former rules anew, so equal rules in the same directory count too. Otherwise
+        // they would go on keeping back what the edit releases. Equal rules elsewhere may be those of another file.
         let edited = former.files().find(|(directory, rules)| {
             std::ptr::eq(*rules, Arc::as_ptr(old))
                 || (**directory == self.directory && **rules == **old)

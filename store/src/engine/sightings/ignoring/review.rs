@@ -150,6 +150,8 @@ impl Engine {
                         (Some(before), Some(path)) => {
                             before.here.by(&path, is_directory(&row)).is_some()
                         }
+                        // There are no former rules or no path to test. A row that was passed over wrongly would keep
+                        // its difference from the log, while a needless comparison only costs time.
                         _ => true,
                     };
                     if may_have_been_ignored {

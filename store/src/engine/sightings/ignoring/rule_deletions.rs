@@ -152,7 +152,8 @@ impl Engine {
             if new.is_some_and(|new| new.content == old.content) {
                 continue;
             }
-            // Only an edit releases files. A file that cannot be decoded takes no line back.
+            // Only an edit releases files. A file that cannot be decoded has no lines, so as an edit it would release
+            // all that it ignored.
             let new = new.filter(|new| edited.contains(&id) && !new.rules.is_undecodable());
             let new = new.map(|new| new.rules.clone());
             match self.index.path_of(old.dir)?.zip(new) {
@@ -169,6 +170,7 @@ impl Engine {
             }
         }
         // A start applies entries again. `sweep` refuses a second search, which would pin files that were made since.
+        // It notes the entry as searched and has the pins saved, so it is not asked if there is nothing to search.
         if !searched.is_empty() && self.sightings.ignoring.pins.sweep(at) {
             for (dir, pinning) in searched {
                 // `row_of` gives the same for the top of the folder, so that test only saves a call.

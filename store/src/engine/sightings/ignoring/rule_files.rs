@@ -200,6 +200,7 @@ impl Engine {
             return Ok(Some(bytes.into_owned()));
         }
         let is_it = |bytes: &Vec<u8>| content.names(bytes);
+        // `INLINE_BYTES_MAX` equals the size limit of an ignore file, so it cuts off none whose rules are in force.
         let whole = whole_name(content);
         let staged =
             self.disk.staging.read_small(&whole, INLINE_BYTES_MAX).ok().and_then(|read| read.1);
@@ -229,6 +230,7 @@ impl Engine {
     /// Tries again to send the rules to the watcher, and to get the contents of ignore files that are not here.
     pub(in crate::engine) fn rules_tick(&mut self) -> Result<(), Fatal> {
         self.pins_tick()?;
+        // The watcher was too busy to take the rules.
         if std::mem::take(&mut self.sightings.ignoring.is_unsent) {
             self.send_rules_to_watcher();
             // It may have walked with the former rules meanwhile.

@@ -24,7 +24,9 @@ const MOVED_IN_MAX: usize = 4_096;
 pub(super) type EntryKey = (DirectoryKey, Name);
 
 /// One state of a file: inode, size and time of the last write. An original with another stamp has changes that its
-/// copy lacks.
+/// copy lacks, and must not be deleted. The inode shows a file that was replaced, and size and time show a write in
+/// place. The change time is not included, so a `chmod` is no change. Nor is a write that keeps the size and sets the
+/// time back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Stamp(u64, u64, Time);
 
@@ -41,7 +43,8 @@ pub(super) enum Trail {
     Copied(RelPath, Stamp),
     /// It did not follow to the path, for this reason. This is only for `status`.
     Left(RelPath, String),
-    /// It was copied to the path under `follow=all`. It never goes with its directory: it may have entries or side files.
+    /// It was copied to the path under `follow=all`. It never goes with its directory: it may be a directory or a
+    /// database with side files, whose later changes one stamp cannot show, so deleting it could lose them.
     CopiedByRule(RelPath),
     /// It is a copy, and a rollback has brought its original back to the path. This is only for `status`. The copy may
     /// have newer changes, so it does not go with its directory.

@@ -94,9 +94,11 @@ impl Engine {
         }
     }
 
-    /// Notes that the entry which is being applied has moved a directory, or changed its ignore file. Entries that a
-    /// start applies again do not count, or a restart would untrack the spared records.
+    /// Notes that the entry which is being applied has moved a directory, or changed its ignore file.
     pub(super) fn note_rule_event(&mut self, directory: FileId) {
+        // Entries that a start applies again (not `is_live`) do not count, or a restart would untrack the spared
+        // records. The other two tests are those of `search_for_ignored`. Only a search removes the note, so without
+        // one it would stay, and a later search would take it for a new event.
         if self.is_live() && self.untracks() && !self.sightings.ignoring.files.is_empty() {
             self.sightings.ignoring.untracking.changed.insert(directory);
         }
@@ -128,11 +130,13 @@ impl Engine {
         let rule = rules.certainly_by(&path, record.body == Body::Directory);
         let untracking = &mut self.sightings.ignoring.untracking;
         let may_be_spared = rule.is_some_and(|rule| rules.is_converted(&rule));
-        // A directory whose own move has brought it under a converted rule goes with its entries. And a record that is
-        // queued already stays so.
+        // A directory whose own move (`changed`) has brought it under a converted rule goes with its entries. The
+        // search finds only what is below it, and would leave it in the tree, empty.
         if !may_be_spared || untracking.changed.contains(&id) {
             untracking.found.insert(key);
         } else if !untracking.found.contains(&key) {
+            // A record that is in `found` leaves anyway. Sparing it would take the directories above it out of the
+            // queue, and they would stay in the tree.
             untracking.spared.insert(id);
             // A directory cannot leave the tree without its entries.
             let mut above = record.parent;
@@ -198,7 +202,9 @@ impl Engine {
             self.sightings.ignoring.untracking.found.extend(found);
             self.sightings.ignoring.untracking.spared.extend(spared);
         }
-        // Only the head of the queue is checked. That is enough for `has_files_to_untrack` to be right.
+        // Only the head of the queue is checked. That is enough for `has_files_to_untrack` to be right. A key with an
+        // outdated depth goes too, since it could put a directory before its entries. The move that changed the depth
+        // has the record judged anew, by `queue_touched` or by the search of the moved directory.
         while let Some(first) = self.sightings.ignoring.untracking.found.first().copied()
             && self.untracking_key(first.1)? != Some(first)
         {

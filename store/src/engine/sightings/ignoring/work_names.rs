@@ -34,12 +34,12 @@ impl Engine {
         for work in work_paths(path) {
             // A line with `!` overrules the built-in rule. Anything above `path` is a directory.
             let is_included = ignoring.here.includes(&work, is_dir || work != *path);
-            // A name that has a row or a record is replicated already. Ignoring it would leave the hosts with different
-            // files.
-            // A name that has outlasted the wait is a user's file, and could never get its row if it stayed ignored.
             if !is_included
+                // A name that has outlasted the wait is a user's, and could never get its row if it stayed ignored.
                 && !ignoring.rpm_names.has_outlasted(&work)
+                // A name with a row is replicated, even before the log has it. Its changes here must still be sent.
                 && self.resolve_local(&work)?.is_none()
+                // A record without a row is yet to be placed. If it were ignored, this host would lack the file.
                 && self.index.resolve(&work)?.is_none()
             {
                 return Ok(Some(work));
@@ -72,7 +72,8 @@ impl Engine {
             return Ok(());
         }
         for path in self.sightings.ignoring.rpm_names.take_outlasted() {
-            // The note is needed until the file has a row, which keeps it replicated from then on, or is gone.
+            // The note is needed until the file has a row, which keeps it replicated from then on, or is gone. A failed
+            // look keeps the note (`may_exist`), or a user's file would be ignored again for another whole wait.
             if self.resolve_local(&path)?.is_none() && self.disk.folder.look(&path).may_exist() {
                 self.sightings.ignoring.rpm_names.note_outlasted(path);
             }
@@ -92,7 +93,7 @@ impl Engine {
             Found::Absent => {}
             // The next review tries again.
             Found::Unknown(_) => self.sightings.ignoring.rpm_names.wait_for(path, candidate),
-            // Another file has the name, and gets a wait of its own.
+            // Another file has the name, and gets a wait of its own. It may be a work file that rpm has just made.
             Found::Present(stat) if stat.ino != candidate.ino => self.note_work_file(path)?,
             Found::Present(stat) => {
                 self.sightings.ignoring.rpm_names.note_outlasted(path.clone());
