@@ -224,6 +224,22 @@ impl Engine {
         Ok(self.mounts.hiding().iter().filter(concerns).cloned().collect())
     }
 
+    /// Where a path leads through the symlinks of the log, with `follows_last` also through one at its end. `None` if
+    /// a link leads out of the folder, or in a circle.
+    pub(super) fn behind_links(
+        &self,
+        path: &RelPath,
+        follows_last: bool,
+    ) -> Result<Option<RelPath>, Fatal> {
+        let target_at = |at: &RelPath| self.link_target_at(at).map_err(NotFollowed::Failed);
+        let top = || self.disk.folder.path().map(|top| top.as_os_str().as_bytes().to_vec());
+        match follow((path, follows_last), target_at, top) {
+            Ok(followed) => Ok(Some(followed.path)),
+            Err(NotFollowed::Stray) => Ok(None),
+            Err(NotFollowed::Failed(error)) => Err(error),
+        }
+    }
+
     fn link_target_at(&self, path: &RelPath) -> Result<Option<Vec<u8>>, Fatal> {
         let record = self.index.resolve(path)?.map_or(Ok(None), |id| self.index.record(id))?;
         Ok(match record.map(|record| record.body) {

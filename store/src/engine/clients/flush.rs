@@ -22,7 +22,7 @@ use pickbox_types::ignored::IGNORE_FILE;
 use pickbox_types::name::RelPath;
 use pickbox_types::observation::{Flushed, Question};
 use pickbox_types::requests::{Answer, Partial, PathSample, Request};
-use pickbox_types::writers::Reach;
+use pickbox_types::writers::{Fence, Reach};
 use pickbox_types::zones::Zone;
 
 use crate::engine::clients::explain::PendingItem;
@@ -426,15 +426,8 @@ impl Engine {
         let index = self.index.position().index;
         let held = self.held_by_name(below)?;
         if open.count + held.count + unreadable.count == 0 {
-            // `Reach::Entry` finds only a writer at or above the path. One further below must not fail the flush of a
-            // path that this host may write.
-            return Ok(match self.writers.fence_at(below, Reach::Entry) {
-                // Only another host may write at this path, so what the client wrote there is not replicated.
-                // The root is exempt: if the whole folder has a writer, every plain `flush` and `sync` on the other
-                // hosts would fail, even with nothing written. It fails only after a change was really set aside.
-                Some(fence) if !below.is_root() => Answer::Fenced(fence.clone()),
-                _ => Answer::Flushed(index),
-            });
+            // If only another host may write at this path, what the client wrote there is not replicated.
+            return Ok(self.fence_of_flush(asked)?.map_or(Answer::Flushed(index), Answer::Fenced));
         }
         let has_overwrites = held.count > 0 && self.deletions.held.holds_overwrites(&self.pending);
         Ok(Answer::Partial(Box::new(Partial {
@@ -446,6 +439,26 @@ impl Engine {
             lacks_cut,
             has_mounts,
         })))
+    }
+
+    /// The directory of another writer that a flushed path is in. Symlinks are followed, since a write through one
+    /// lands where it leads, be that into such a directory or out of it.
+    fn fence_of_flush(&self, asked: &RelPath) -> Result<Option<Fence>, Fatal> {
+        // A link at the end of the path counts twice: the client may have changed the link, or written through it.
+        for follows_last in [false, true] {
+            // Where a link leaves the folder, only the path as it was given is known.
+            let place = self.behind_links(asked, follows_last)?.unwrap_or_else(|| asked.clone());
+            // The root is exempt: if the whole folder has a writer, every plain `flush` and `sync` on the other hosts
+            // would fail, even with nothing written. It fails only after a change was really set aside.
+            if !place.is_root()
+                // `Reach::Entry` finds only a writer at or above the path. One further below must not fail the flush of
+                // a path that this host may write.
+                && let Some(fence) = self.writers.fence_at(&place, Reach::Entry)
+            {
+                return Ok(Some(fence.clone()));
+            }
+        }
+        Ok(None)
     }
 
     /// The paths that concern `below` and should be replicated, but are not.

@@ -185,3 +185,30 @@ fn a_wait_for_a_path_includes_a_rejected_deletion_whose_turn_has_not_come() {
     }
     assert!(is_placed(&mut fleet, "site/219") && fleet.hosts[0].path("site/219").exists());
 }
+
+/// What is written through a link is set aside if the link leads into the directory of another writer.
+#[test]
+fn a_flush_through_a_symlink_fails_in_the_directory_of_another_writer() {
+    let mut fleet = super::writers::app("agreed");
+    for directory in ["app/v1", "free"] {
+        std::fs::create_dir(fleet.hosts[0].path(directory)).unwrap();
+    }
+    for (target, link) in [("v1", "app/current"), ("app/v1", "into"), ("../free", "app/out")] {
+        std::os::unix::fs::symlink(target, fleet.hosts[0].path(link)).unwrap();
+    }
+    fleet.converge();
+    let paths = [("app/current/f", true), ("into/g", true), ("app/out/h", false)];
+    for (path, _) in paths {
+        fleet.hosts[1].write(path, "text");
+    }
+    fleet.converge();
+    for (path, is_fenced) in paths.into_iter().chain([("app/out", true), ("into", true)]) {
+        let flush = || Query::Flush { below: rel(path), timeout_ms: 600_000 };
+        assert!(matches!(fleet.ask(0, flush()), Answer::Flushed(_)), "{path}");
+        match fleet.ask(1, flush()) {
+            Answer::Fenced(_) if is_fenced => {}
+            Answer::Flushed(_) if !is_fenced => assert_eq!(fleet.hosts[0].read(path), "text"),
+            other => panic!("{path}: {other:?}"),
+        }
+    }
+}
