@@ -149,6 +149,11 @@ impl StateDir {
         }
     }
 
+    /// The path of the directory itself.
+    pub(in crate::engine) fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// The path of one of its directories.
     #[must_use]
     pub fn path_of(&self, name: &str) -> PathBuf {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
+use pickbox_fs::Folder;
 use pickbox_types::level::Level;
 use pickbox_types::observation::{Hint, Observation, Sighting};
 use pickbox_types::pattern::Pattern;
@@ -13,6 +14,7 @@ use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabiliti
 
 use super::durability::cut_power;
 use super::fleet::{Fleet, rel, share};
+use crate::engine::StateDir;
 
 /// Two hosts with the file `app/f`, whose writer is the first one.
 pub(super) fn app(text: &str) -> Fleet {
@@ -153,4 +155,36 @@ fn sets_that_cannot_be_opened_do_not_count_as_dealt_with() {
 
     fs::remove_dir_all(&sets).unwrap();
     assert_eq!(report(), (false, Some(0)));
+}
+
+/// The host was given a work directory after it had set changes aside in its state directory.
+#[test]
+fn sets_count_in_the_state_directory_and_in_the_work_directory() {
+    let mut fleet = app("agreed");
+    fleet.hosts[1].write("app/f", "stray");
+    fleet.converge();
+    let state = fleet.hosts[1].state();
+    let top = fleet.hosts[1].path("");
+    let work = state.with_file_name("work");
+    let [former, present] = [&state, &work].map(|place| place.join("discarded/writer"));
+    fs::create_dir_all(&present).unwrap();
+    let set = fs::read_dir(&former).unwrap().next().unwrap().unwrap().file_name();
+    let mut report = |work: &std::path::Path| {
+        let engine = fleet.hosts[1].engine();
+        let opened = StateDir::open(state.clone()).unwrap();
+        let near = Folder::open(work).unwrap();
+        engine.disk.state =
+            opened.beside((&engine.disk.folder, &top), Some((&near, work))).unwrap();
+        let request = LostRequest { directory: rel("app"), action: LostAction::List };
+        let alarm = format!("{:?}", engine.set_aside_alarm());
+        let named = [&former, &present].map(|place| alarm.contains(place.to_str().unwrap()));
+        (named, engine.review_sets(&request).unwrap())
+    };
+    assert_eq!(report(&state), ([true, false], 1), "both are the same directory");
+    fs::rename(former.join(&set), present.join(&set)).unwrap();
+    assert_eq!(report(&work), ([false, true], 1));
+    super::tools::copy_tree(&present.join(&set), &former.join(&set));
+    assert_eq!(report(&work), ([false, true], 2));
+    fs::remove_dir_all(&present).unwrap();
+    assert_eq!(report(&work), ([true, false], 1));
 }

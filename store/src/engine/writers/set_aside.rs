@@ -6,7 +6,7 @@
 //! Until the file is replaced, further writes change the kept one too. A set *is a problem* if it raises an alarm until
 //! the admin has dealt with it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use pickbox_fs::{Dir, File, FolderError, Found, Holes};
 use pickbox_types::alarm::Alarm;
@@ -61,6 +61,14 @@ pub(in crate::engine) fn directory(above: &Dir, name: &Name) -> Result<Dir, Fold
     match above.open_dir(name) {
         Err(FolderError::Absent(_)) => above.mkdir(name, 0o700),
         other => other,
+    }
+}
+
+/// Whether two open directories are known to be the same one.
+fn is_same_directory(one: &Dir, other: &Dir) -> bool {
+    match (one.stat_self(), other.stat_self()) {
+        (Ok(one), Ok(other)) => one.dev == other.dev && one.same_inode(&other),
+        _ => false,
     }
 }
 
@@ -155,7 +163,7 @@ fn prune(dir: &Dir, chain: &[Name]) -> Result<(), FolderError> {
 }
 
 impl Engine {
-    /// Where the sets are.
+    /// Where new sets are made.
     pub(super) fn set_aside_path(&self) -> PathBuf {
         self.disk.state.path_of(DISCARDED).join(SETS)
     }
@@ -275,27 +283,43 @@ impl Engine {
         directory(&sets, &self.writers.set.insert(OpenSet { name, used_ms: now_ms }).name)
     }
 
-    /// The directory of the sets, if there is one. It is on the folder's mount if the state directory is not, since
-    /// hard links cannot cross mounts.
-    fn existing_sets(&self) -> Found<Dir> {
+    /// The directories that may have sets, with their paths. New sets are on the folder's mount if the state directory
+    /// is not, since hard links cannot cross mounts. Those that an earlier run has left in the state directory count
+    /// too, since they are never moved.
+    fn places_of_sets(&self) -> Vec<(Found<Dir>, PathBuf)> {
         let sets_in = |top: &Dir| {
             Found::from(
                 top.open_dir(&made(DISCARDED)).and_then(|above| above.open_dir(&made(SETS))),
             )
         };
-        let in_state = Found::from(self.disk.state.dir()).and_then(|state| sets_in(&state));
-        let near = self.disk.state.near().map_or(Found::Absent, |(near, _)| sets_in(near));
-        // If `near` is known to lack it, the state directory decides, so a failed look there is not taken for absence.
-        // Sets that an earlier run has left in the state directory count too, since they are never moved. But if both
-        // places have the directory, only that one is returned, and the sets in `near` are missed.
-        if in_state.surely_exists() || !near.may_exist() { in_state } else { near }
+        let state = &self.disk.state;
+        let in_state = Found::from(state.dir()).and_then(|top| sets_in(&top));
+        let near = state.near().map_or(Found::Absent, |(near, _)| sets_in(near));
+        // The work directory may be the state directory itself, whose changes would then be counted twice.
+        let is_same =
+            near.is_surely(|near| in_state.is_surely(|other| is_same_directory(near, other)));
+        let mut places = vec![(near, self.set_aside_path())];
+        if !is_same {
+            places.push((in_state, state.path().join(DISCARDED).join(SETS)));
+        }
+        places
     }
 
     /// Counts the changes in the directory of a service that are listed in sets which are a problem, and discards their
     /// files if the request says so. A set stays, with its whole list, for as long as it has anything else that is a
     /// problem.
     pub(in crate::engine) fn review_sets(&self, request: &LostRequest) -> Result<u64, FolderError> {
-        let Some(sets) = self.existing_sets().known()? else { return Ok(0) };
+        let mut count = 0;
+        for (sets, _) in self.places_of_sets() {
+            if let Some(sets) = sets.known()? {
+                count += self.review_sets_in(&sets, request)?;
+            }
+        }
+        Ok(count)
+    }
+
+    /// Does the work of [`Self::review_sets`] in one directory of sets.
+    fn review_sets_in(&self, sets: &Dir, request: &LostRequest) -> Result<u64, FolderError> {
         let services = self.index.services().all();
         // Whether a line is a problem only through its kept file. In a service only contents count, except for a
         // database that is still to be kept.
@@ -305,7 +329,7 @@ impl Engine {
         };
         let chain: Vec<_> = [made(FILES)].into_iter().chain(request.directory.names()).collect();
         let mut count = 0;
-        for name in names(&sets)?.iter().filter(|set| !lacks_contents(set)) {
+        for name in names(sets)?.iter().filter(|set| !lacks_contents(set)) {
             let Some(set) = Found::from(sets.open_dir(name)).known()? else { continue };
             let (own, others): (Vec<_>, Vec<_>) = listed_changes(&set)?
                 .into_iter()
@@ -320,7 +344,7 @@ impl Engine {
             // changes of one service would delete the kept files of another directory, or end an alarm that the admin
             // has not dealt with.
             if !set.look(&made(FILES)).may_exist() && others.iter().all(needs_files) {
-                remove_tree(&sets, name, DEPTH_MAX)?;
+                remove_tree(sets, name, DEPTH_MAX)?;
             }
         }
         Ok(count)
@@ -328,9 +352,13 @@ impl Engine {
 
     /// The alarm that lasts until the admin has removed the sets.
     pub(in crate::engine) fn set_aside_alarm(&self) -> Option<Alarm> {
-        let place = self.set_aside_path();
+        self.places_of_sets().into_iter().find_map(|(sets, place)| self.alarm_of_sets(sets, &place))
+    }
+
+    /// The alarm for one directory of sets, whose path is `place`.
+    fn alarm_of_sets(&self, sets: Found<Dir>, place: &Path) -> Option<Alarm> {
         let place = place.display();
-        let sets = match self.existing_sets().known() {
+        let sets = match sets.known() {
             Ok(sets) => sets?,
             // It may have the only copies of files. Without an alarm, the records of lost turns would expire too.
             Err(error) => {
