@@ -45,8 +45,10 @@ pub(in crate::engine) fn is_packed_on_disk(folder: &Folder, path: &RelPath) -> b
     if is_loose_object(&fan_out, &name) || is_part_of_pack(&fan_out, &name) {
         return has_pack(folder, &objects);
     }
-    repository_of_refs(&parent)
-        .is_some_and(|repository| has_of_git(folder, &repository, "packed-refs"))
+    // A failed look is a no, or it would let the deletion of the only copy of a ref pass the guard.
+    repository_of_refs(&parent).is_some_and(|repository| {
+        folder.look(&repository.join(&Name::made("packed-refs".to_owned()))).surely_exists()
+    })
 }
 
 /// Whether a directory of objects certainly has a pack. Only a `.pack` has objects; the files beside it are indexes of
@@ -97,15 +99,17 @@ pub(super) fn is_part_of_pack(directory: &Name, name: &Name) -> bool {
 /// - `HEAD` picks the repository of a work tree among several paths. A wrong no would go on to the next path, which
 ///   may be another repository, whose index could excuse deletions. After a wrong yes, `is_sound` still has to find
 ///   the files of a repository there.
-/// - For `packed-refs`, yes is not the cautious answer: `is_packed_on_disk` then exempts the deletion of a ref, so the
-///   guard of a cut does not count it.
 pub(super) fn has_of_git(folder: &Folder, directory: &RelPath, name: &str) -> bool {
     folder.look(&directory.join(&Name::made(name.to_owned()))).may_exist()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt;
+
     use pickbox_fs::simulated::FileSystem;
+    use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 
     use super::*;
     use crate::agreed::world::rel;
@@ -126,5 +130,25 @@ mod tests {
             disk.write(&format!("folder/objects/pack/pack-{:040x}.{ending}", 2), b"x").unwrap();
             assert_eq!(packed(), [has_objects; 2], "{ending}");
         }
+    }
+
+    #[test]
+    fn a_deleted_ref_is_not_packed_if_the_look_for_packed_refs_fails() {
+        let top = tempfile::tempdir().unwrap();
+        let repository = top.path().join("git");
+        fs::create_dir(&repository).unwrap();
+        let folder = Folder::open(top.path()).unwrap();
+        let is_packed = || is_packed_on_disk(&folder, &rel("git/refs/heads/main"));
+        let own = capabilities(None).unwrap();
+        fs::set_permissions(&repository, Permissions::from_mode(0o000)).unwrap();
+        // Capabilities belong to the thread. Without them, permissions bind root too.
+        set_capabilities(None, CapabilitySets { effective: CapabilitySet::empty(), ..own })
+            .unwrap();
+        let while_closed = is_packed();
+        set_capabilities(None, own).unwrap();
+        fs::set_permissions(&repository, Permissions::from_mode(0o700)).unwrap();
+        assert_eq!([while_closed, is_packed()], [false; 2]);
+        fs::write(repository.join("packed-refs"), "").unwrap();
+        assert!(is_packed());
     }
 }
