@@ -10,12 +10,13 @@
 //! After its turn has ended, a service is *at rest*: it has no processes to pause. The second survey then runs without a
 //! pause, and counts only if the watcher confirms that nothing has changed meanwhile.
 
-use pickbox_fs::Whereabouts;
+use pickbox_fs::{Found, Whereabouts};
 use pickbox_types::cuts::marks::{CutMark, Suspicion};
 use pickbox_types::cuts::open::OpenFiles;
 use pickbox_types::cuts::{CutTrouble, PauseAnswer};
 use pickbox_types::name::RelPath;
 use pickbox_types::observation::{Question, WatchRequest};
+use rustix::io::Errno;
 
 use super::PATHS_PER_PASS;
 use super::jobs::take_job;
@@ -25,7 +26,7 @@ use super::sealed::SendFailure;
 use super::sealing::Sealing;
 use super::service::{Attempt, Interruption, Phase, ServiceCuts, Trouble};
 use super::step::{Step, Task};
-use super::view::Condition;
+use super::view::{Condition, CutView};
 use crate::contents::staging::LEFT_BYTES;
 use crate::engine::fatal::Fatal;
 use crate::securing::{Obstacle, Secured};
@@ -35,6 +36,28 @@ const CAREFUL_MS: u64 = 300_000;
 /// An SQLite database that was copied early is kept still by locks, which hold up its commits or checkpoints. They are
 /// released if the pause has not begun so long after the copy.
 const STILL_MS: u64 = 500;
+
+/// Whether the directory above a service's is still on its way to the log. The cut waits for it, because its
+/// permissions may be what keeps the files private. If the service's directory is not on the disk, nothing is
+/// exposed.
+pub(super) fn lacks_parent(view: &dyn CutView, directory: &RelPath) -> Result<bool, Fatal> {
+    let Some((parent, _)) = directory.split() else { return Ok(false) };
+    let file = view.rows().resolve(&parent)?.map_or(Ok(None), |id| view.rows().file_of(id))?;
+    // The parent's row must stand for the very directory that the log has at that path, since another one may have
+    // other permissions. Without `is_some`, a parent that neither has would pass, as `None` equals `None`.
+    let is_parent_logged = file.is_some() && file == view.index().resolve(&parent)?;
+    if is_parent_logged {
+        return Ok(false);
+    }
+    Ok(match view.folder().look(directory) {
+        Found::Present(_) => true,
+        // The cut that deletes the service's directory must not wait for a parent that is gone too.
+        Found::Absent => false,
+        // The survey may succeed where this look has failed, and does not ask about the parent again. But it takes
+        // nothing from beyond a mount, and a mount point never gets into the log, so that wait would have no end.
+        Found::Unknown(error) => error.errno() != Errno::XDEV,
+    })
+}
 
 impl Step<'_> {
     /// Whether the log has no running turn of the service.
@@ -173,7 +196,7 @@ impl Step<'_> {
         if now_ms < due_ms
             || !self.cuts.has_changes_to_cut(service)
             || !self.may_cut(service)
-            || self.lacks_parent(&service.directory)?
+            || lacks_parent(self.view, &service.directory)?
         {
             return Ok(());
         }
@@ -193,25 +216,6 @@ impl Step<'_> {
             self.ask_for_marks(service, Phase::Marking);
         }
         Ok(())
-    }
-
-    /// Whether the directory above a service's is still on its way to the log. The cut waits for it, because its
-    /// permissions may be what keeps the files private. If the service's directory is not on the disk, nothing is
-    /// exposed.
-    fn lacks_parent(&self, directory: &RelPath) -> Result<bool, Fatal> {
-        let Some((parent, _)) = directory.split() else { return Ok(false) };
-        let file = self
-            .view
-            .rows()
-            .resolve(&parent)?
-            .map_or(Ok(None), |id| self.view.rows().file_of(id))?;
-        // The parent's row must stand for the very directory that the log has at that path, since another one may have
-        // other permissions. Without `is_some`, a parent that neither has would pass, as `None` equals `None`.
-        let is_parent_logged = file.is_some() && file == self.view.index().resolve(&parent)?;
-        // Without the second test, the cut that deletes the service's directory could wait for a parent that is gone
-        // too. A failed look lets the attempt begin as well. Its survey ends it if the paths still cannot be read, but
-        // does not repeat this test if they can.
-        Ok(!is_parent_logged && self.view.folder().look(directory).surely_exists())
     }
 
     /// Asks the watcher for the marks of all that has happened so far, and waits in `phase` for its answer.

@@ -2,12 +2,18 @@
 
 mod rig;
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
+use pickbox_fs::Folder;
 use pickbox_types::cuts::{CutMode, CutTrouble, PauseAnswer, PauseStep, STALE_CUT_MS};
 use pickbox_types::op::Op;
 use pickbox_types::services::{ServiceAction, ServiceChange, TurnReport};
 use proptest::prelude::*;
+use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 
 use self::rig::{Rig, TOKEN};
+use super::attempt::lacks_parent;
 use super::{CutEvent, Cuts, noted_turns};
 use crate::agreed::world::rel;
 
@@ -282,4 +288,25 @@ fn a_path_that_is_too_long_for_the_log_fails_the_cut_before_it_is_proposed() {
     supervisor.run(&mut rig, 600);
     assert_eq!(rig.cuts.refusals(&rel("app"), flush).count(), 1);
     assert!(rig.in_log().is_empty());
+}
+
+/// The disk may work again when the survey looks, and the cut would then precede the private directory.
+#[test]
+fn a_failed_look_does_not_end_the_wait_for_the_directory_above_a_service() {
+    let top = tempfile::tempdir().unwrap();
+    let parent = top.path().join("private");
+    fs::create_dir_all(parent.join("app")).unwrap();
+    let mut rig = Rig::new();
+    rig.host.folder = Folder::open(top.path()).unwrap();
+    let waits = || lacks_parent(&rig.host, &rel("private/app")).unwrap();
+    let own = capabilities(None).unwrap();
+    fs::set_permissions(&parent, Permissions::from_mode(0o000)).unwrap();
+    // Capabilities belong to the thread. Without them, permissions bind root too.
+    set_capabilities(None, CapabilitySets { effective: CapabilitySet::empty(), ..own }).unwrap();
+    let while_closed = waits();
+    set_capabilities(None, own).unwrap();
+    fs::set_permissions(&parent, Permissions::from_mode(0o700)).unwrap();
+    assert_eq!([while_closed, waits()], [true; 2]);
+    fs::remove_dir_all(&parent).unwrap();
+    assert!(!waits());
 }

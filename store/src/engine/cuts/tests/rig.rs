@@ -50,7 +50,7 @@ pub(super) struct Host {
     pub(super) checkpoints: u64,
     pub(super) has_all_files: bool,
     rows: Rows,
-    folder: Folder,
+    pub(super) folder: Folder,
     staging: Folder,
     patches: Arc<PatchStore>,
     now_ms: u64,
