@@ -7,6 +7,7 @@ use super::fleet::{Fleet, rel, share};
 use crate::contents::ContentCommand;
 use crate::engine::disk::folder_identity::Standing;
 use crate::engine::ports::{Outgoing, WatchRequest};
+use crate::engine::sightings::attribute_review::AttributeReview;
 use crate::syncer::{SyncDone, SyncJob};
 
 /// The writer's node and a receiver read and write each key of placed about once. No table is opened for it: the
@@ -42,6 +43,8 @@ fn a_walk_asks_only_about_the_files_that_changed() {
     for name in ["b", "c", "g", "z"] {
         fleet.hosts[0].write(name, "another text");
     }
+    // The files are so new that the walk would review the attributes of each, and skip none.
+    fleet.hosts[0].engine().sightings.review = AttributeReview::default();
     fleet.walk(0);
     assert_eq!(fleet.asked(0), ["b", "c", "g", "z"].map(|name| WatchRequest::Examine(rel(name))));
     fleet.converge();

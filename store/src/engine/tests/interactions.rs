@@ -748,7 +748,7 @@ fn what_stood_below_a_thing_that_lost_its_name_is_no_more() {
     fleet.assert_same();
 }
 
-/// Trap T3: a file is told in a directory that was renamed by then, so it is asked for, by a path that leads
+/// Trap T3: a file is asked for in a directory that is renamed before the watcher looks, so its path leads
 /// nowhere. It is asked for again where the directory is.
 #[test]
 fn what_is_asked_for_in_a_directory_is_asked_for_where_that_is() {
@@ -761,11 +761,15 @@ fn what_is_asked_for_in_a_directory_is_asked_for_where_that_is() {
     for path in ["d/f", "d/below/g"] {
         fleet.hosts[0].write(path, "one");
     }
-    let looks = ["d/f", "d/below/g"].map(|path| fleet.see(0, &rel(path)).unwrap());
-    std::fs::rename(fleet.hosts[0].path("d"), fleet.hosts[0].path("e")).unwrap();
-    for look in looks {
-        fleet.tell(0, look);
+    for path in ["d/f", "d/below/g"] {
+        let (directory, name) = rel(path).split().unwrap();
+        let engine = fleet.hosts[0].engine();
+        let parent = engine.resolve_local(&directory).unwrap().unwrap();
+        engine.ask_examine(parent, &name).unwrap();
     }
+    fleet.pass(0, 1);
+    assert_eq!(fleet.asked(0).len(), 2);
+    std::fs::rename(fleet.hosts[0].path("d"), fleet.hosts[0].path("e")).unwrap();
     fleet.answer_asks(0);
     let moved = fleet.see_moved(0, &rel("e")).unwrap();
     fleet.tell(0, moved);
