@@ -1,8 +1,8 @@
 //! The start of an engine: recovers what the last run did, and finds what changed meanwhile.
 //!
 //! The index is as of the last checkpoint. The journal brings the rows up to the moment of the stop, and a kill does
-//! not damage it. Before each change of the folder the journal gets an *intent*: the row as it will be. If it ends with
-//! one, the inode in the folder tells whether that change was made.
+//! not damage it. Before an entry of the folder is placed, moved or changed, the journal gets an *intent*: the row as it
+//! will be. If it ends with one, the inode in the folder tells whether that change was made.
 //!
 //! Disk and log are not compared before the log is applied up to the opening entry of this run. Then each proposal of
 //! the former run is either committed or never will be.
@@ -81,7 +81,8 @@ impl Engine {
         }
         // A new node takes the mode of the folder itself from the others. A folder that was this node's before, founds
         // the cluster, or is merged with it, has the mode that its admin gave it. Taking over a stricter mode could
-        // lock its users out. A founder always has the policy `Merge`.
+        // lock its users out. A founder always has the policy `Merge`. A folder that has only the mark of a former
+        // member counts as new: it may be a copy of another host's.
         let is_new = standing == Standing::First
             && !owner.former
             && options.existing_files != ExistingFilesPolicy::Merge;
@@ -305,6 +306,7 @@ impl Engine {
 
     /// The row of an intent, if its file was placed.
     fn exposed(&mut self, mut row: Placed) -> Option<Placed> {
+        // Only defensive: every intent has the inode that is to be at its name, and nothing else could prove it.
         let seen = row.seen.clone()?;
         // A failed look drops the intent too. The row stays as it was, and if the file was placed after all, the scan
         // finds it like any change.

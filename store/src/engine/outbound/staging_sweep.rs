@@ -20,7 +20,8 @@ const LOOKS_PER_TICK: usize = 256;
 enum StillNeeded {
     /// An entry that is not applied yet may name it, and this node may be one of the majority that holds it.
     EntryToCome,
-    /// It is being fetched. Releasing it would end the fetch, and whoever asked for it would wait for ever.
+    /// It is being fetched. Releasing it would end the fetch, and whoever needs it would have to start the
+    /// transfer again.
     BeingFetched,
     /// The log names it for a file that this disk does not show yet.
     Unplaced,
