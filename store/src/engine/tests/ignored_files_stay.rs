@@ -424,3 +424,26 @@ fn an_exchanged_file_is_closed_if_a_closed_directory_protected_it() {
     });
     assert_eq!(modes, [[0o600, 0o644], [0o644, 0o600]]);
 }
+
+/// The watcher reports the subdirectory last, as a walk may.
+#[test]
+fn a_subdirectory_is_judged_by_its_first_path_after_many_moves_of_its_parent() {
+    let mut fleet = site_on(pair_at(Level::UNTRACK), BY_PATH);
+    let mut parent = "site".to_owned();
+    for number in 0..12 {
+        let host = &fleet.hosts[0];
+        let next = format!("site{number}");
+        fs::rename(host.path(&parent), host.path(&next)).unwrap();
+        if number == 0 {
+            fs::rename(host.path("site0/config"), host.path("z")).unwrap();
+        }
+        let moved = fleet.see_moved(0, &rel(&next)).unwrap();
+        fleet.tell(0, moved);
+        parent = next;
+    }
+    let moved = fleet.see_moved(0, &rel("z")).unwrap();
+    fleet.tell(0, moved);
+    fleet.converge();
+    assert!(!is_in_log(&mut fleet, "z/key"));
+    assert_eq!([0, 1].map(|at| secrets(&mut fleet, at)), [["z/key"]; 2]);
+}

@@ -20,9 +20,6 @@ const DEPARTED_MAX: usize = 16_384;
 /// that left between a move and its search needs them, and the watcher reports that soon.
 const RECENT_MAX: usize = 256;
 const RECENT_MS: u64 = 5_000;
-/// The most former paths by which one directory is judged. This bounds the work for each of its entries. The oldest
-/// paths are left out, so a file that was ignored only at one of those is not protected.
-pub(super) const FORMER_PATHS_MAX: usize = 8;
 
 /// A path that a directory had, with the rules of that time.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -146,7 +143,8 @@ impl Departures {
     /// The last path of a directory, and those that it had before the directories above it moved.
     ///
     /// After `mv a b; mv b/sub c`, the search of `b` may come too late to find `sub`. So `c` has to be judged by the
-    /// path `a/sub` as well as by `b/sub`.
+    /// path `a/sub` as well as by `b/sub`. No path is left out, since a file may have been ignored only at that one.
+    /// `RECENT_MAX` bounds their number.
     pub(super) fn paths_before(&self, key: DirectoryKey, last: FormerPath) -> Vec<FormerPath> {
         let mut paths = vec![last];
         // The moves are undone one by one, the newest first.
@@ -163,9 +161,7 @@ impl Departures {
             // at only one path before the move, so the first that lies at or below `to` gives the answer.
             let mut carried = paths.iter().rev().filter(|at| !is_of_successor(at));
             let earlier = carried.find_map(|at| at.path.rebased(to, &from.path));
-            if let Some(path) = earlier
-                && paths.len() < FORMER_PATHS_MAX
-            {
+            if let Some(path) = earlier {
                 paths.push(FormerPath { path, ..from.clone() });
             }
         }

@@ -28,7 +28,7 @@ use super::gaps::Unsearched;
 use super::lost_pins::{Lost, Suspicion};
 use super::undecodable::is_new_file;
 use crate::engine::fatal::Fatal;
-use crate::engine::sightings::ignoring::departed::{FORMER_PATHS_MAX, FormerPath};
+use crate::engine::sightings::ignoring::departed::FormerPath;
 use crate::engine::sightings::ignoring::pins::{DirectoryKey, Home, Pin};
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
@@ -435,7 +435,7 @@ impl Engine {
             // A file with a row may have been created since an earlier move. The rules for those earlier paths never
             // applied to it, and would keep back an ordinary file.
             Some(_) => 1,
-            None => FORMER_PATHS_MAX,
+            None => search.rest.from.len(),
         };
         // The rule that ignored the entry, and the path at which it did.
         let ignored = search.rest.from.iter().take(path_count).find_map(|former| {
