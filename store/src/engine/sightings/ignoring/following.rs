@@ -329,8 +329,22 @@ impl Engine {
     /// then may it be deleted: a later write would be lost, since no history has an ignored file. `CopiedByRule`, the
     /// trail of `follow=all`, does not count: it may be of a directory or a database, whose changes one stamp cannot
     /// show.
-    pub(super) fn is_superseded(&self, key: &EntryKey, stat: &Stat) -> bool {
-        matches!(self.sightings.ignoring.trails.get(key), Some(Trail::Copied(_, stamp)) if *stamp == Stamp::of(stat))
+    pub(super) fn is_superseded(&self, dir: &Dir, key: &EntryKey, stat: &Stat) -> bool {
+        let Some(Trail::Copied(path, stamp)) = self.sightings.ignoring.trails.get(key) else {
+            return false;
+        };
+        // A `chmod` or a new link changes the stamp too. The bytes tell those from a write.
+        *stamp == Stamp::of(stat)
+            || self.hash_of_copy(path, stat).is_some_and(|hash| Some(hash) == hash_of(dir, &key.1))
+    }
+
+    /// The hash of the file at `path`, if that may be a copy of `original`.
+    fn hash_of_copy(&self, path: &RelPath, original: &Stat) -> Option<Digest> {
+        let (parent, name) = path.split()?;
+        let dir = Found::from(self.disk.folder.dir(&parent)).present()?;
+        // After a rollback, the original itself is at that path. Another size saves reading both files.
+        let may_be_copy = |copy: &Stat| copy.ino != original.ino && copy.size == original.size;
+        if dir.look(&name).is_surely(may_be_copy) { hash_of(&dir, &name) } else { None }
     }
 
     /// The lines of STATUS about the trails. Drops those whose entries are gone.

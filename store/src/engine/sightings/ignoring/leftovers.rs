@@ -45,14 +45,13 @@ impl Engine {
                     drop(dir.unlink(&name));
                 }
             } else if let Some(entry) = key.map(|key| (key, name.clone()))
-                // This first test only saves opening the files that were not copied or have changed.
-                && self.is_superseded(&entry, &stat)
+                && self.is_superseded(&dir, &entry, &stat)
                 // A program that has it open for writing would go on writing into a deleted file. The metadata is read
                 // again after that test, or a write whose program has just closed the file would be lost.
-                && stat_if_unwritten(&dir, &name).is_some_and(|now| self.is_superseded(&entry, &now))
+                && stat_if_unwritten(&dir, &name).is_some_and(|now| now.same_to_ctime(&stat))
             {
                 // The directory that replaced this one got a copy (see `following`), and the original has not changed
-                // since. Whether that copy still exists is not checked.
+                // since. That copy need not exist any more.
                 // RACE: a program that opens or replaces it between the test and the removal loses its write. It is not
                 // moved out first like other files: after a kill it would return from staging as a new file, and be
                 // sent although it may be a secret.

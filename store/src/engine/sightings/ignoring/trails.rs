@@ -23,16 +23,18 @@ const MOVED_IN_MAX: usize = 4_096;
 /// An entry of a directory on this disk.
 pub(super) type EntryKey = (DirectoryKey, Name);
 
-/// One state of a file: inode, size and time of the last write. An original with another stamp has changes that its
-/// copy lacks, and must not be deleted. The inode shows a file that was replaced, and size and time show a write in
-/// place. The change time is not included, so a `chmod` is no change. Nor is a write that keeps the size and sets the
-/// time back.
+/// One state of a file: inode, size and change time. An original with another stamp may have changes that its copy
+/// lacks. The inode shows a file that was replaced, and the change time shows a write in place, even one that keeps the
+/// size and sets the modification time back.
+///
+/// Versions up to 0.6.0 store the modification time here. A stamp of the other kind merely fails to match, which never
+/// lets a file be deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Stamp(u64, u64, Time);
 
 impl Stamp {
     pub(super) fn of(stat: &Stat) -> Self {
-        Self(stat.ino, stat.size, stat.mtime)
+        Self(stat.ino, stat.size, stat.ctime)
     }
 }
 

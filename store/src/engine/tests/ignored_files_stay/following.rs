@@ -191,3 +191,34 @@ fn a_database_follows_only_together_with_a_wal_that_is_ignored_too() {
         assert_eq!(["site/app.db", "site/app.db-wal"].map(exists), [follows; 2]);
     }
 }
+
+#[test]
+fn an_original_that_was_rewritten_with_its_size_and_time_does_not_go_with_its_directory() {
+    let mut fleet = site(BY_NAME);
+    run(&mut fleet, Pace::StepByStep, &SWAP);
+    let edited = fleet.hosts[1].read(OLD_KEY).replace("key", "new");
+    let mut file = fs::File::options().write(true).open(fleet.hosts[1].path(OLD_KEY)).unwrap();
+    let mtime = file.metadata().unwrap().modified().unwrap();
+    file.write_all(edited.as_bytes()).unwrap();
+    file.set_modified(mtime).unwrap();
+    drop(file);
+    run(&mut fleet, Pace::StepByStep, &["rm old"]);
+    assert_eq!(secrets(&mut fleet, 1), [OLD_KEY, KEY]);
+    assert_eq!(fleet.hosts[1].read(OLD_KEY), edited);
+}
+
+#[test]
+fn neither_its_new_mode_nor_an_edit_of_its_copy_keeps_an_original() {
+    for edits_copy in [false, true] {
+        let mut fleet = site(BY_NAME);
+        run(&mut fleet, Pace::StepByStep, &SWAP);
+        let host = &fleet.hosts[1];
+        if edits_copy {
+            host.write(KEY, "secret 1, edited");
+        } else {
+            fs::set_permissions(host.path(OLD_KEY), fs::Permissions::from_mode(0o400)).unwrap();
+        }
+        run(&mut fleet, Pace::StepByStep, &["rm old"]);
+        assert_eq!(secrets(&mut fleet, 1), [KEY], "edits_copy: {edits_copy}");
+    }
+}
