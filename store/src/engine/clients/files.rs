@@ -36,6 +36,34 @@ const FILE_MODE: u16 = 0o644;
 const ROOT_MODE: u16 = 0o755;
 const _: () = assert!(TRANSACTION_BYTES_MAX < CHANGE_BYTES_MAX - CHANGE_FRAME_BYTES);
 
+/// What the checks of a transaction need to know about the entry that a step acts on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Subject {
+    Directory,
+    File {
+        size: u64,
+    },
+    /// A symlink, or nothing.
+    Other,
+}
+
+impl Subject {
+    fn of_body(body: &Body) -> Self {
+        match body {
+            Body::Directory => Self::Directory,
+            Body::File { size, .. } => Self::File { size: *size },
+            Body::Symlink { .. } => Self::Other,
+        }
+    }
+
+    fn of_content(content: &FileContent) -> Self {
+        match content {
+            FileContent::Here(new) => Self::of_body(&new.body),
+            FileContent::Large(..) => Self::File { size: content.size() },
+        }
+    }
+}
+
 impl Engine {
     /// Accepts a request about files.
     pub(in crate::engine) fn file_request(
@@ -250,34 +278,21 @@ impl Engine {
         if asked.bytes(FileContent::bytes) > CHANGE_BYTES_MAX - CHANGE_FRAME_BYTES {
             return Ok(Some(Answer::File(FileAnswer::Not(FileRefusal::TooMuch))));
         }
-        for step in &asked.steps {
-            // An ignore rule may apply to directories only. If a directory were tested as a file, it would get into the
-            // log in spite of such a rule.
-            let is_directory = match step {
-                Step::MakeDirectory(_) => true,
-                Step::Put { content: FileContent::Here(new), .. } => new.body == Body::Directory,
-                // This looks at the tree before the transaction. If `from` is missing when the step is applied, the log
-                // refuses it. But a directory that an earlier step brings there is tested as a file.
-                Step::Rename(from, _) | Step::Attributes(from, _) => {
-                    self.index.find(from)?.is_some_and(|found| found.is_directory())
-                }
-                // A large content is always a file. A removal is tested as a file even if it names a directory. That is
-                // harmless, since it brings nothing ignored into the log. For the other three the value is not used:
-                // `paths` gives them no path to test.
-                Step::Put { .. }
-                | Step::Remove(_)
-                | Step::Expect(..)
-                | Step::Job(_)
-                | Step::DirectoryTime(..) => false,
-            };
+        for (number, step) in asked.steps.iter().enumerate() {
+            let earlier = asked.steps.get(..number).unwrap_or_default();
             for path in step.paths() {
                 // The write goes into the log without passing through this folder, so the ignore files of the log
                 // decide, not those on this disk.
-                if let Some(rule) = self.ignored_in_log(path, is_directory)? {
+                let as_file = self.ignored_in_log(path, false)?;
+                let as_directory = self.ignored_in_log(path, true)?;
+                // A rule may apply to directories only. Only then is the kind worth a search of the earlier steps.
+                let is_directory = as_file != as_directory
+                    && self.subject_of(step, earlier)? == Subject::Directory;
+                if let Some(rule) = if is_directory { as_directory } else { as_file } {
                     return Ok(Some(Answer::Ignored(rule)));
                 }
             }
-            if self.makes_long_rules(step)? {
+            if self.makes_long_rules(step, earlier)? {
                 return Ok(Some(Answer::RulesTooLong));
             }
         }
@@ -286,25 +301,56 @@ impl Engine {
 
     /// Whether a step makes an ignore file that is too long to be applied. The client would be told of a success, but
     /// its rules would never take effect. A rename to that name makes such a file just as a write does.
-    fn makes_long_rules(&self, step: &Step<FileContent>) -> Result<bool, Fatal> {
-        if !step.target().split().is_some_and(|(_, name)| is_ignore_file(&name)) {
-            return Ok(false);
-        }
-        let size = match step {
-            Step::Put { content, .. } => content.size(),
-            Step::Rename(from, _) => {
-                let record =
-                    self.index.resolve(from)?.map_or(Ok(None), |id| self.index.record(id))?;
-                match record.map(|record| record.body) {
-                    Some(Body::File { size, .. }) => size,
-                    // No file is there now. One that an earlier step brings there is not checked.
-                    _ => 0,
-                }
+    fn makes_long_rules(
+        &self,
+        step: &Step<FileContent>,
+        earlier: &[Step<FileContent>],
+    ) -> Result<bool, Fatal> {
+        // The other steps bring no bytes to that name.
+        Ok(matches!(step, Step::Put { .. } | Step::Rename(..))
+            && step.target().split().is_some_and(|(_, name)| is_ignore_file(&name))
+            && matches!(self.subject_of(step, earlier)?, Subject::File { size } if size > IGNORE_BYTES_MAX))
+    }
+
+    /// What a step makes, moves or changes, once the `earlier` steps of its transaction are applied.
+    fn subject_of(
+        &self,
+        step: &Step<FileContent>,
+        earlier: &[Step<FileContent>],
+    ) -> Result<Subject, Fatal> {
+        match step {
+            Step::MakeDirectory(_) => Ok(Subject::Directory),
+            Step::Put { content, .. } => Ok(Subject::of_content(content)),
+            Step::Rename(path, _) | Step::Attributes(path, _) => self.subject_at(path, earlier),
+            // A removal is tested as a file even if it names a directory. That is harmless, since it brings nothing
+            // ignored into the log. For the other three the value is not used: `paths` gives them no path to test.
+            Step::Remove(_) | Step::Expect(..) | Step::Job(_) | Step::DirectoryTime(..) => {
+                Ok(Subject::Other)
             }
-            // These bring no bytes to that name.
-            _ => 0,
-        };
-        Ok(size > IGNORE_BYTES_MAX)
+        }
+    }
+
+    /// What is at a path after some steps. They are undone one by one, until one has made the entry or the tree of the
+    /// log is reached. Steps that leave the path empty are passed over: the log refuses a step that finds nothing.
+    fn subject_at(&self, path: &RelPath, steps: &[Step<FileContent>]) -> Result<Subject, Fatal> {
+        let mut path = path.clone();
+        for step in steps.iter().rev() {
+            match step {
+                Step::Put { path: made, content } if *made == path => {
+                    return Ok(Subject::of_content(content));
+                }
+                // Both steps make the directories above their paths.
+                Step::Put { path: made, .. } | Step::MakeDirectory(made)
+                    if made.is_within(&path) =>
+                {
+                    return Ok(Subject::Directory);
+                }
+                Step::Rename(from, to) => path = path.rebased(to, from).unwrap_or(path),
+                _ => {}
+            }
+        }
+        let record = self.index.find(&path)?.and_then(|found| found.record);
+        Ok(record.map_or(Subject::Other, |record| Subject::of_body(&record.body)))
     }
 
     /// A file with this content, as it goes into an entry.

@@ -1,10 +1,10 @@
 //! `.pickboxignore`: what is ignored is asleep, on every host, and nothing of it is lost.
 
 use pickbox_types::content_id::ContentId;
-use pickbox_types::files::Step;
+use pickbox_types::files::{FileAnswer, Step};
 use pickbox_types::requests::{Answer, Query, Scope};
 
-use super::files::transact;
+use super::files::{transact, write};
 use super::fleet::{Fleet, rel, share};
 use crate::engine::Event;
 
@@ -442,4 +442,33 @@ fn a_file_whose_event_overtakes_the_listing_of_its_new_directory_is_still_ignore
     fleet.converge();
     assert_eq!(fleet.hosts[1].read("site/.pickboxignore"), ".env\n");
     assert!(!exists(&fleet, 1, "site/.env") && !has_record(&mut fleet, "site/.env"));
+}
+
+#[test]
+fn a_rename_is_judged_by_what_the_earlier_steps_of_its_transaction_bring() {
+    let mut fleet = Fleet::new(2);
+    share(&mut fleet, 0, RULES, "build/\n");
+    let long = "x".repeat(40_000);
+    share(&mut fleet, 0, "large", &long);
+    let mut ask = |steps| match fleet.ask(1, Query::File(transact(steps))) {
+        Answer::RulesTooLong => "too long",
+        Answer::Ignored(_) => "ignored",
+        Answer::File(FileAnswer::Done(_)) => "done",
+        other => panic!("{other:?}"),
+    };
+    let mv = |from, to| Step::Rename(rel(from), rel(to));
+    let answers = [
+        ask(vec![
+            write("tmp", &long),
+            mv("tmp", "a"),
+            write("b/f", ""),
+            mv("a", "b/.pickboxignore"),
+        ]),
+        ask(vec![write("c/tmp", &long), mv("c", "d"), mv("d/tmp", "d/.pickboxignore")]),
+        ask(vec![write("e/f", ""), Step::MakeDirectory(rel("g")), mv("g", "e/build")]),
+        ask(vec![write("h/i/f", ""), mv("h/i", "h/build")]),
+        ask(vec![write("j/f", ""), mv("j/f", "j/build")]),
+        ask(vec![write("large", "*.o\n"), mv("large", RULES)]),
+    ];
+    assert_eq!(answers, ["too long", "too long", "ignored", "ignored", "done", "done"]);
 }
