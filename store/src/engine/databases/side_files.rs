@@ -15,7 +15,7 @@ use pickbox_types::sqlite::SideFile;
 
 use super::reading::author_of_base;
 use crate::engine::fatal::Fatal;
-use crate::engine::inbound::wait_reason::{Placing, WaitReason};
+use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
@@ -96,11 +96,14 @@ impl Engine {
                 return self.retry_attributes_later(parent, name, error.errno()).map(|()| true);
             }
         };
-        self.remove_foreign_side_files(parent, &database)?;
+        let has_failed = or_waits(self.remove_foreign_side_files(parent, &database))?.is_err();
         // It has a row from a time when it counted as a plain file. It leaves the log like a deleted file, but stays on
         // this disk. A row without `seen` counts as deleted already.
         if let Some((id, row)) = self.row_at(parent, name)?
             && row.seen.is_some()
+            // Only its row shows that a file is foreign. One that could not be removed keeps that, so that the next
+            // sighting, or the next change of the log to it or its database, tries again.
+            && !(has_failed && self.is_foreign(&row))
         {
             self.vanished(id)?;
         }
@@ -148,21 +151,25 @@ impl Engine {
     }
 
     /// Removes the side files of a database that came from another host and were not changed since. SQLite would apply
-    /// them to this host's database.
+    /// them to this host's database. So a step that cannot remove one has to wait.
     pub(super) fn remove_foreign_side_files(
         &mut self,
         parent: LocalId,
         database: &Name,
-    ) -> Result<(), Fatal> {
+    ) -> Placing<()> {
+        let mut failure = None;
         for name in SideFile::NAMED.into_iter().filter_map(|kind| kind.name_beside(database)) {
             let Some((id, row)) = self.row_at(parent, &name)? else { continue };
-            // A file that cannot be removed is still on the disk, so its row must not show a deletion. The caller is
-            // not told of that failure.
-            if self.is_foreign(&row) && self.dir(parent).and_then(|dir| dir.unlink(&name)).is_ok() {
-                self.vanished(id)?;
+            if !self.is_foreign(&row) {
+                continue;
+            }
+            match self.dir(parent).and_then(|dir| dir.unlink(&name)) {
+                Ok(()) => self.vanished(id)?,
+                // The file may still be on the disk, so its row must not show a deletion.
+                Err(error) => failure = Some(error),
             }
         }
-        Ok(())
+        failure.map_or(Ok(()), |error| Err(WaitReason::Blocked(error).into()))
     }
 
     /// Whether the file of a row is just as the log brought it from another member, so that deleting it loses nothing.

@@ -149,3 +149,26 @@ fn diverted_commits_are_reported_beside_an_older_conflict() {
     let is_reported = status.alarms.iter().any(|alarm| alarm.text.contains("lost a conflict"));
     assert!(is_reported, "{:?} {:?}", status.alarms, status.waiting);
 }
+
+#[test]
+fn a_replicated_log_that_cannot_be_removed_at_first_is_removed_later() {
+    let mut fleet = Fleet::new(3);
+    fs::write(fleet.hosts[0].path("db"), example_database(&[1, 2])).unwrap();
+    fs::write(fleet.hosts[0].path("db-wal"), example_wal(1, &[(2, 7, 2)])).unwrap();
+    fleet.converge();
+    fleet.has_slow_offers = true;
+    (0..3).for_each(|at| fleet.put(at, Level::RULES));
+    let (top, own) = (fleet.hosts[1].path(""), capabilities(None).unwrap());
+    let mode = top.metadata().unwrap().permissions();
+    fs::set_permissions(&top, Permissions::from_mode(0o500)).unwrap();
+    // Capabilities belong to the thread. Without them, permissions bind root too.
+    set_capabilities(None, CapabilitySets { effective: CapabilitySet::empty(), ..own }).unwrap();
+    fleet.raise(1);
+    fleet.converge();
+    set_capabilities(None, own).unwrap();
+    fs::set_permissions(&top, mode).unwrap();
+    fleet.pass(1, 60_000);
+    fleet.converge();
+    assert!(!fleet.hosts[1].path("db-wal").exists());
+    assert_eq!(fleet.hosts[1].engine().store_status().unwrap().blocked, 0);
+}
