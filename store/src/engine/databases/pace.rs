@@ -60,7 +60,7 @@ pub(super) struct CopyPace {
     failures: Option<(u64, u64)>,
     /// The earliest time for the next attempt, once there was one.
     next_ms: Option<u64>,
-    /// The attempts that a flush still waits for, although the database was found to be stuck.
+    /// The attempts that a flush still waits for, even if the database is found to be stuck.
     owed: u8,
     /// Whether a flush has begun since the last attempt did, so that the next one skips its rest.
     is_due: bool,
@@ -119,7 +119,9 @@ impl CopyPace {
     /// A flush has begun. What has disturbed or locked the database may be over, so the next attempt does not wait.
     pub(super) fn retry(&mut self) {
         self.is_due = true;
-        if self.is_stuck() {
+        // The attempt under way may be the one that makes the database stuck. Once that many have failed, a further
+        // flush does not add to the attempts that are owed, or a series of flushes would keep the first from giving up.
+        if self.is_stuck() || self.failures.is_none_or(|(count, _)| count < STUCK_FAILURES) {
             // The flush gives up only after an attempt that began after it. One that is under way does not count.
             self.owed = 1 + u8::from(self.is_attempting());
         }
@@ -247,6 +249,25 @@ mod tests {
             }
             assert_eq!(attempts, 1);
         }
+    }
+
+    #[test]
+    fn a_flush_outlasts_the_attempt_that_makes_a_database_stuck() {
+        let mut pace = CopyPace::default();
+        (0..STUCK_FAILURES).for_each(|number| {
+            // The first call notes the failure, and the second begins the next attempt.
+            if pace.is_attempting() {
+                pace.plan(number * REST_MS_MAX - RETRY_MS_MAX);
+            }
+            assert!(matches!(pace.plan(number * REST_MS_MAX), CopyPlan::Copy(_)));
+        });
+        pace.retry();
+        assert!(matches!(pace.plan(STUCK_FAILURES * REST_MS_MAX), CopyPlan::Copy(_)));
+        assert!(!pace.is_stuck());
+        // A further flush does not prolong the wait.
+        pace.retry();
+        pace.plan(STUCK_FAILURES * REST_MS_MAX);
+        assert!(pace.is_stuck());
     }
 
     #[test]
