@@ -170,7 +170,11 @@ impl Engine {
         let mut seen = self.rows().at_path(path)?.and_then(|(_, row)| row.seen);
         // A row that has seen the file keeps what it saw.
         if seen.is_none()
-            // Unless a file is found, `seen` stays `None`, and the log's file counts as deleted here.
+            // Unless a file is found, `seen` stays `None`, and the log's file counts as deleted here. That includes a
+            // failed look. The deletion waits for a *round* of the watcher, so the walk corrects the row first if it
+            // can see the file. If it cannot either, the other hosts lack the file until it is seen again. Writing no
+            // row would be worse: a file that has changed since the last cut would conflict with that cut's version,
+            // and lose its name to it on this disk too.
             && let Found::Present(stat) = self.disk.folder.look(path)
             // Sockets, devices and the like are never replicated, so they count as no file.
             && stat.kind != Kind::Special
