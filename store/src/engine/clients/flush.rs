@@ -444,7 +444,7 @@ impl Engine {
     /// The directory of another writer that a flushed path is in. Symlinks are followed, since a write through one
     /// lands where it leads, be that into such a directory or out of it.
     fn fence_of_flush(&self, asked: &RelPath) -> Result<Option<Fence>, Fatal> {
-        // A link at the end of the path counts twice: the client may have changed the link, or written through it.
+        // A link at the end of the path is judged twice: the client may have changed the link, or written through it.
         for follows_last in [false, true] {
             // Where a link leaves the folder, only the path as it was given is known.
             let place = self.behind_links(asked, follows_last)?.unwrap_or_else(|| asked.clone());
@@ -454,6 +454,9 @@ impl Engine {
                 // `Reach::Entry` finds only a writer at or above the path. One further below must not fail the flush of
                 // a path that this host may write.
                 && let Some(fence) = self.writers.fence_at(&place, Reach::Entry)
+                // Where the last link leads counts only if a change was set aside there. Otherwise the flush of a link
+                // that was itself replicated would fail.
+                && (!follows_last || self.writers.has_unreported(&fence.path))
             {
                 return Ok(Some(fence.clone()));
             }

@@ -197,6 +197,8 @@ fn a_flush_through_a_symlink_fails_in_the_directory_of_another_writer() {
         std::os::unix::fs::symlink(target, fleet.hosts[0].path(link)).unwrap();
     }
     fleet.converge();
+    let flush_link = Query::Flush { below: rel("into"), timeout_ms: 600_000 };
+    assert!(matches!(fleet.ask(1, flush_link), Answer::Flushed(_)), "nothing was set aside yet");
     let paths = [("app/current/f", true), ("into/g", true), ("app/out/h", false)];
     for (path, _) in paths {
         fleet.hosts[1].write(path, "text");

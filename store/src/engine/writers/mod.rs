@@ -78,6 +78,11 @@ impl Writers {
         self.own.contains(directory)
     }
 
+    /// Whether changes in a writer's directory were set aside, and no flush above it has failed for that yet.
+    pub(super) fn has_unreported(&self, directory: &RelPath) -> bool {
+        self.unreported.contains(directory)
+    }
+
     /// Forgets the refusals of the last entry once its rows are compared. They say nothing about later changes.
     pub(super) fn end_entry(&mut self) {
         self.refused.clear();
