@@ -198,24 +198,24 @@ fn copy_directory(
 ) -> Result<(), NotCopied> {
     let staged = Name::made(STAGED_DIRECTORY.into());
     let placed = stage(original, from, staging, &staged).and_then(|()| {
-        let made = staging.open_dir(&staged)?;
-        let mode = made.stat_self()?.mode;
+        let new_dir = staging.open_dir(&staged)?;
+        let mode = new_dir.stat_self()?.mode;
         // Only root can rename or fill a read-only directory. Its owner could take this right at any time.
         if mode & OWNER_WRITES == 0 {
-            made.set_own_mode(mode | OWNER_WRITES)?;
+            new_dir.set_own_mode(mode | OWNER_WRITES)?;
         }
         staging.rename_no_replace(&staged, to, &original.name)?;
-        Ok((made, mode))
+        Ok((new_dir, mode))
     });
     if placed.is_err() {
         // The next copy needs the same name in staging.
         let _ = staging.rmdir(&staged);
     }
-    let (made, mode) = placed?;
+    let (new_dir, mode) = placed?;
     let below = from.open_dir(&original.name).map_err(NotCopied::from);
-    let filled = below.and_then(|below| copy_entries(&original.entries, &below, &made, staging));
+    let filled = below.and_then(|below| copy_entries(&original.entries, &below, &new_dir, staging));
     if mode & OWNER_WRITES == 0 {
-        made.set_own_mode(mode)?;
+        new_dir.set_own_mode(mode)?;
     }
     filled
 }
