@@ -82,3 +82,25 @@ fn directories_whose_modes_are_not_known_return_private() {
         ["site 755", "site/private 700", "site/private/run 700", "site/private/run/log late"]
     );
 }
+
+#[test]
+fn a_late_edit_is_kept_on_a_host_that_once_lost_its_power() {
+    let mut fleet = Fleet::of(2, Level::RULES);
+    fleet.raise(0);
+    super::durability::cut_power(&mut fleet, 1);
+    fleet.start(1);
+    fleet.converge();
+    share(&mut fleet, 0, "log", "first");
+    let mut log = fs::File::options().append(true).open(fleet.hosts[1].path("log")).unwrap();
+    fleet.hosts[0].write("log", "second");
+    fleet.look(0);
+    fleet.settle();
+    assert_eq!(fleet.hosts[1].read("log"), "second");
+    log.write_all(b", late").unwrap();
+    drop(log);
+    fleet.converge();
+    fleet.assert_same();
+    let host = &fleet.hosts[0];
+    let texts: Vec<_> = host.tree().into_keys().map(|path| host.read(&path)).collect();
+    assert_eq!(texts, ["second", "first, late"]);
+}
