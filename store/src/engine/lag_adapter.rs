@@ -22,8 +22,8 @@ impl Engine {
         Moment { index: self.index.position().index.get(), ms: self.clock.now_ms }
     }
 
-    /// Takes the measurements out of the engine, so that they can borrow the engine as their view. Nothing that the view
-    /// answers depends on them, so they are not missed meanwhile.
+    /// Takes the measurements out of the engine, so that they can borrow the engine as their view. Nothing that the
+    /// view answers depends on them, so they are not missed meanwhile.
     fn with_lags<T>(&mut self, work: impl FnOnce(&mut Lags, &Self) -> T) -> T {
         let mut lags = std::mem::take(&mut self.lags);
         let result = work(&mut lags, self);
@@ -37,7 +37,9 @@ impl Engine {
         for (directory, writer) in self.index.rules().writers() {
             let record = self.index.services().at(&directory);
             // A rule `writer` alone, with neither a lock nor a record of a service, is no service: no host takes it
-            // over, so there is no loss to measure. Either is enough, since an older supervisor makes no record.
+            // over, so there is no loss to measure. Either is enough. An older supervisor sets the lock, but makes no
+            // record. A service that was just added has a record, but no lock until a supervisor claims it. Asking for
+            // both would leave these services out of the reports.
             if writer.lock.is_some() || record.is_some() {
                 // The watcher looks for open files that the service has written, and passes over those last modified
                 // before its turn. Without a recorded turn, only writes from now on count.
@@ -145,7 +147,8 @@ impl LagView for Engine {
 
     fn knows_all_lacking(&self) -> bool {
         // The files that the folder lacks are found when the start has replayed the log. After a power outage, the
-        // first scan finds more: those that were placed, and lost.
+        // first scan finds more: those that were placed, and lost. The search for lacking files is not repeated, so an
+        // earlier one would miss these. Cuts could then begin, and the first would delete them on all hosts.
         self.is_live() && !self.is_recovering()
     }
 

@@ -32,6 +32,7 @@ impl EntryView for Engine {
                 base.is_some_and(|base| base.view.body == *body && !base.is_superseded())
             });
             // The version of a database includes the commits in the files beside it, so it is not this file's content.
+            // The file itself has to be kept, or the export would pair those files with a database of another moment.
             let logged = if logged.is_some() && self.has_side_files(path) { None } else { logged };
             return Ok(Some(EntryFacts { attributes: seen.attributes(), logged }));
         }

@@ -288,7 +288,8 @@ impl Engine {
 
     /// Fetches an overwritten version from another host, as if it had been found corrupt, unless the history has it.
     fn fetch_overwritten(&mut self, content: ContentId) -> Result<(), Fatal> {
-        // An earlier run may have fetched it already. It would then be treated as corrupt for no reason.
+        // An earlier run may have fetched it already. It would then be treated as corrupt for no reason. `has` finds
+        // only a file of its own, so a version in a pack or in patches is fetched again all the same.
         if self.disk.history.has(content) {
             return Ok(());
         }

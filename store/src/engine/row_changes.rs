@@ -196,8 +196,9 @@ impl Engine {
             let mut after = None;
             while let Some(page) = self.next_children(directory, &mut after)? {
                 for (_, child) in page {
-                    // A row that is queued or in flight is compared anyway. One without a base has no place in the log
-                    // that could differ.
+                    // A row with `is_ahead` needs no comparison now. A queued one is compared when the next proposal is
+                    // drafted, and one in flight when its outcome is known. A row without a base has no place in the
+                    // log that could differ.
                     let is_ahead = self.pending.is_ahead(child);
                     if !is_ahead && self.row(child)?.is_some_and(|row| row.base.is_some()) {
                         self.settle(child)?;

@@ -265,6 +265,7 @@ impl Engine {
             || (self.is_live()
                 // Without that focus, the sightings of all other files would overfill the outbox.
                 && self.order.services.is_focus_exclusive()
+                // Even with that focus, an outbox without a limit could fill the engine's memory.
                 && self.pending.queued_count() < 2 * OUTBOX_MAX)
     }
 

@@ -34,6 +34,7 @@ impl Engine {
 
     /// Whether some work concerns a path.
     pub(super) fn item_concerns(&self, item: PendingItem, below: &RelPath) -> Result<bool, Fatal> {
+        // All work concerns the root, so `is_root` only saves looking up the paths.
         Ok(below.is_root() || self.paths_of_item(item)?.iter().any(|path| path.overlaps(below)))
     }
 
@@ -83,7 +84,8 @@ impl Engine {
     ) -> Result<Vec<FileId>, Fatal> {
         let unplaced = &self.inbound.unplaced;
         let blocked = self.inbound.stuck.blocked();
-        // Files whose new version waits behind an undecided change of this disk.
+        // Files whose new version waits behind an undecided change of this disk. They are not among the unplaced ones,
+        // so without them a wait would succeed although the folder lacks that version.
         let outdated = self.inbound.outdated.all();
         let pending = unplaced.all().len() + outdated.len();
         let mut found = Vec::new();
@@ -118,7 +120,7 @@ impl Engine {
         Ok(found)
     }
 
-    /// The files at, below and above a path, in the log and on this disk; `None` if one of the two has more than `most`.
+    /// The files at, below and above a path, in the log and on this disk; `None` if either has more than `most`.
     fn files_around(&self, below: &RelPath, most: usize) -> Result<Option<Vec<FileId>>, Fatal> {
         let index = &self.index;
         let tables = self.tables()?;

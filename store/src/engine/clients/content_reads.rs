@@ -181,7 +181,8 @@ impl ContentReads {
         self.open.retain(|open| open.range.content != content);
     }
 
-    /// Closes all versions. A full disk needs that when a snapshot is deleted, since an open file would keep its space.
+    /// Closes all versions. A node with a full disk does that when a named snapshot of the folder is deleted: the
+    /// history may then remove its contents, but an open file would keep its space.
     pub(in crate::engine) fn close_all(&mut self) {
         self.open.clear();
     }

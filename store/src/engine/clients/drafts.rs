@@ -53,7 +53,7 @@ impl Engine {
     }
 
     /// Begins an empty draft, or one with the content of this hash and size. With a content, only its size is checked
-    /// against the free space, and `announced_bytes` is ignored. `write_draft` checks any growth.
+    /// against the free space: no client announces bytes for such a draft. `write_draft` checks any growth.
     pub(super) fn begin_draft_of(
         &mut self,
         request: Request,

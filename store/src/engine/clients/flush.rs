@@ -61,8 +61,8 @@ impl Engine {
         } else if self.waits_for_space() && self.index.services().position_above(&below).is_none() {
             // On a full disk, only the writer of a service gets past the halts: it goes on sending, so that the service
             // loses no changes. That exception covers only a path at or below the directory of some service
-            // (`position_above`). A flush of any other path, also of one above a service, is refused as on any other
-            // full disk.
+            // (`position_above`). Any other path, also one above a service, may have files that wait for space. Its
+            // flush would then only time out, so the client is told the cause at once.
             (request.reply)(Answer::NoSpace);
         } else if let Some(refusal) = self.unreported_answer(&below) {
             // A change below the path was undone since the last flush, because only another host may write there. It
@@ -79,8 +79,8 @@ impl Engine {
     /// Asks the watcher on behalf of all flushes that arrived in this pass.
     fn ask_for_flushes(&mut self) {
         if self.misses_rules() {
-            // The content of an ignore file has not arrived. The paths that it may ignore are not sent meanwhile, so the
-            // log may lack changes for which no work is pending.
+            // The content of an ignore file has not arrived. The paths that it may ignore are not sent meanwhile, so
+            // the log may lack changes for which no work is pending.
             return;
         }
         for (id, zone) in self.clients.barriers.flushes.next_questions(self.order.services.zones())
@@ -327,7 +327,7 @@ impl Engine {
                 continue;
             }
             if self.deletions.reviews.delays(landing.review) {
-                // The holds are being reviewed. Held items may yet be released, and then the flush has to wait for them.
+                // The holds are being reviewed. Held items may yet be released, and the flush must then await them.
                 self.clients.barriers.flushes.landing.push(landing);
                 continue;
             }

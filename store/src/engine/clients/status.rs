@@ -53,8 +53,8 @@ impl Engine {
 
     /// The rows about which a person has yet to decide.
     fn awaiting_person(&self) -> usize {
-        // `decided_count` counts a part of the held rows. An operator decides about the files that were in the folder
-        // before the node joined, and differ from the log.
+        // The rows of a decided hold stay held until the decision is carried out, but need no person any more. An
+        // operator decides about the files that were in the folder before the node joined, and differ from the log.
         self.pending.held_count() - self.decided_count() + self.pending.awaiting_operator_count()
     }
 
@@ -329,9 +329,10 @@ impl Engine {
         let is_alarm = |why: &Explanation| why.health == HealthRule::Alarm;
         // Alarms are searched for much further than other work, so that a long queue does not hide them.
         let alarms = self.items_outside_holds(CHECKED_MAX).filter(|(_, why)| is_alarm(why));
-        // Holds have their own lines, and refused paths are among those that are left out, which follow.
-        // `items_outside_holds` still has the rows of decided holds, which keep their reason until the decision is
-        // carried out.
+        // Nothing is to be named twice. Alarms are listed above, and refused paths below, among those that are left
+        // out. A hold has its own line, but `items_outside_holds` omits only the rows that have no other work. A held
+        // row that also awaits a look, for example, still comes here as `Held` or `HeldOverwrite`. The rows of a
+        // decided hold have the code `Weighed`, and are listed as ordinary work.
         let others = self.items_outside_holds(limit).filter(|(_, why)| {
             !is_alarm(why)
                 && !matches!(

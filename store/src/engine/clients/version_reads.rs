@@ -92,6 +92,7 @@ impl Engine {
         size: u64,
     ) -> Result<Option<Vec<u8>>, Fatal> {
         let range = ContentRange { content, size, offset: 0 };
+        // Otherwise the first piece of a longer content would pass for all of it.
         if !range.is_last() {
             return Ok(None);
         }
@@ -108,6 +109,7 @@ impl Engine {
         version: &mut OpenVersion,
         range: ContentRange,
     ) -> Result<Checked, Fatal> {
+        // An empty piece needs no source, so the lack of one must not start a fetch.
         if range.len() == 0 {
             return Ok(Checked::Right(Vec::new()));
         }

@@ -50,11 +50,13 @@ impl Engine {
     /// Remembers that this node was outvoted. The note goes into the same commit as the wrong state, so that a crash
     /// keeps both or neither: from an earlier state, which was right, the log may lead to the right result.
     fn outvoted_at(&mut self, position: LogPosition) -> Result<(), Fatal> {
+        // The node is halted already. The status goes on naming the first position at which it was outvoted.
         if self.cluster.comparison.is_outvoted() {
             return Ok(());
         }
         self.cluster.comparison.outvoted = Some(position);
         let bytes = postcard::to_allocvec(&position).map_err(|_| Fatal::Encode)?;
+        // This only makes the next tick commit the index. The note is durable with the next checkpoint.
         self.lifecycle.index_changed = true;
         self.set_meta(OUTVOTED_ROW, &bytes)
     }

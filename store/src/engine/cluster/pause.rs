@@ -24,7 +24,7 @@ use crate::engine::state::Engine;
 /// Files in the state directory that store orders; the time of the order follows in the name, and the latest counts.
 /// A row of the index could be lost, since it is durable only from the next checkpoint on.
 const PREFIX: &str = "pause.";
-/// Upper bound for the size of such a file.
+/// Upper bound for the size of such a file. A start would pass over a larger one, so the texts of an order are `cut`.
 const ORDER_BYTES_MAX: u64 = 64 * 1024;
 /// Interval at which the order is repeated to members that have not answered.
 const TELL_MS: u64 = 3_000;
@@ -58,8 +58,8 @@ impl Engine {
         let mut former = files_called(&root, PREFIX)?;
         let name = Name::made(format!("{PREFIX}{}.{}", order.at_ms, u8::from(is_for_all)));
         // A file with this name is from an attempt that a crash has interrupted, and a power cut may have left it
-        // empty.
-        // No order is lost with it: it was either never confirmed, or has its twin with `is_for_all` beside it.
+        // empty. `write_new` would fail on it. No order is lost with it: it was either never confirmed, or has its twin
+        // with `is_for_all` beside it.
         if former.contains(&name) {
             root.unlink(&name)?;
             former.retain(|other| *other != name);

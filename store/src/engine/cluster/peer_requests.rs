@@ -73,7 +73,7 @@ pub enum PeerRequest {
     SnapshotEnds {
         /// Its name.
         name: SnapshotName,
-        /// A snapshot from this entry on is another one of that name.
+        /// A snapshot from this entry on is a newer one with the same name, which a late request must not delete.
         before: Index,
     },
     /// This mirror has ended a run with `--once`. The receiver notes that its absence is intended, and no failure.
@@ -134,7 +134,8 @@ pub enum PeerResponse {
         /// The message for the person.
         why: String,
     },
-    /// A hold with overwrites is approved or rejected. From level 8 on.
+    /// A hold with overwrites or ignore rules is approved or rejected. It is a kind of its own only for the wording of
+    /// the client's answer, since `Decided` means deletions. From level 8 on.
     OverwritesDecided {
         /// Its files and directories.
         count: u64,

@@ -161,8 +161,8 @@ impl Engine {
         }
     }
 
-    /// Whether a look is left to the next cut. An ignore file is not, unless its directory is new: the log cannot take
-    /// the file before the cut brings that directory.
+    /// Whether a look is left to the next cut. An ignore file is not, unless its directory is new or renamed. The log
+    /// cannot take the file before it has that directory, so the cut then brings both.
     fn is_look_diverted(&self, look: &Observation) -> Result<bool, Fatal> {
         // A look at the quarantine has no path of the folder, and no cut would ever take it up.
         if look.place != Place::Folder || !self.cuts.covers(&look.path) {
@@ -232,9 +232,11 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Result<bool, Fatal> {
-        // The first test only saves work. An ignore file is sent singly, and a cut leaves it out, so a diverted one
-        // would never be sent. A row in flight still needs the outcome of its proposal, which sets its base. Diverting
-        // would end its flight and might drop the row. It is compared again, and diverted, once that outcome is known.
+        // The first test only saves work.
+        // A cut takes an ignore file only along with a new directory. Any other would never be sent if it were
+        // diverted.
+        // A row in flight still needs the outcome of its proposal, which sets its base. Diverting would end its flight
+        // and might drop the row. It is compared again, and diverted, once that outcome is known.
         if !self.cuts.are_on() || is_ignore_file(&row.name) || self.pending.is_in_flight(id) {
             return Ok(false);
         }
@@ -263,7 +265,8 @@ impl Engine {
         // The cut takes over, so the row's own work ends.
         self.forget_local(id);
         self.pending.end_missing(id);
-        // Otherwise its file is gone, or another row has taken its name.
+        // Without `seen`, its file is gone. If the path leads to another row, that one has taken the name. Either way
+        // this row says nothing about what is at the path, so the path is marked whatever the row has.
         let has_path = row.seen.is_some() && self.resolve_local(&path)? == Some(id);
         let is_as_logged = has_path
             && self

@@ -211,9 +211,10 @@ impl Engine {
             self.lifecycle.suspects.remove(&file);
             base = Some(Base { id: file, view: agreed.view, version: agreed.version });
         }
-        // Pending work was about the row's former state. So was the timer of a *missing* file, one that may still turn
-        // up under another name. `forget_local` leaves that timer running.
+        // Pending work, such as a queued change or an offer, was about the row's former state.
         self.forget_local(id);
+        // `forget_local` leaves the timer of a *missing* file running, one that may still turn up under another name.
+        // The row would go on waiting for that, although `seen` now says whether its file is there.
         self.pending.end_missing(id);
         // A hold or an approval was about a change from the former base. Kept, it would hold the row's next change, or
         // let it pass the check for mass deletions.

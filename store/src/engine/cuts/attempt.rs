@@ -424,6 +424,8 @@ impl Step<'_> {
             .map_or((Vec::new(), self.cuts.count), |attempt| (attempt.largest, attempt.covers));
         let (kind, files) = match why {
             Interruption::Fatal(error) => return Err(error),
+            // The turn has changed, or the host may not send now. That does not show that cuts cannot work, so it must
+            // not count towards ending them or failing flushes.
             Interruption::Circumstances => return Ok(()),
             Interruption::File(path, Obstacle::NoRoom(bytes)) => {
                 // This does not count towards failing cuts, because a full disk would hinder single files too. Staging

@@ -118,7 +118,7 @@ impl Step<'_> {
     fn mark_doubt(&mut self, service: &mut ServiceCuts, ino: u64) -> Result<(), Fatal> {
         let rows = self.rows_of_inode(service, ino)?;
         if rows.is_empty() {
-            // The file has left the directory.
+            // The file has left the directory. No reading could end its doubt, so it would come up again and again.
             service.doubts.forget(ino);
         }
         for (id, path) in rows {

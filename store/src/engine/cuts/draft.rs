@@ -179,9 +179,12 @@ impl CutDraft {
             .find_map(|above| path.rebased(&above, self.renamed.get(&above)?))
     }
 
-    /// Drops the copies that `is_outdated` selects, so that their files are secured anew.
+    /// Drops the copies that `is_outdated` selects, so that their files are secured anew. They are unfit for reuse, as
+    /// after a failed attempt, or their room is needed.
     pub(super) fn unsecure(&mut self, is_outdated: impl Fn(&Secured) -> bool) {
         for (_, entry) in self.present_mut() {
+            // A copy that is only kept for an update goes too. The next job would write into it, although peers may
+            // still be reading it.
             if let DraftBytes::Secured(secured) | DraftBytes::Wanted(Some(secured)) = &entry.bytes
                 && is_outdated(secured)
             {

@@ -137,6 +137,8 @@ impl Step<'_> {
                 continue;
             };
             let Some(seen) = row.seen.filter(|seen| seen.stat.kind == Kind::File) else { continue };
+            // Files elsewhere are no part of the service's state. The database is overwritten by each commit, and would
+            // end every fallback at once.
             if !path.is_within(&service.directory) || path == *database {
                 continue;
             }
@@ -148,6 +150,7 @@ impl Step<'_> {
                 (Some(Record { body: Body::File { .. }, attributes, .. }), None) => {
                     attributes.mtime != seen.stat.mtime
                 }
+                // The log has no file there, so there is no former version that a row of the database could mean.
                 _ => false,
             };
             // The database could arrive with the wrong version of an overwritten file, and a second database would be

@@ -290,7 +290,8 @@ impl Step<'_> {
                 // A pinned cut has this version already, so the rest of a mass change needs no second pin. And the rule
                 // `hold=never` says that the admin wants no protection here (`false`: the path is no directory).
                 _ if Some(made) <= pinned || is_never_held(self.view.index(), path, false) => true,
-                // The check is turned off, or `git gc` has deleted a file that is in a pack now.
+                // The admin has turned the check off, or `git gc` has deleted a file that is in a pack now. That loses
+                // nothing, but comes by the thousand and would raise a false alarm.
                 files::Step::Remove(_) => {
                     terms.deletions == HoldRule::Off || is_packed_on_disk(self.view.folder(), path)
                 }
@@ -307,11 +308,13 @@ impl Step<'_> {
                 changes.deleted.push(GoneFile { file, path: path.clone(), made });
             }
             // The limit for overwrites is about the room in the histories, which the version of a deleted file takes
-            // too. A version counts only if something could be lost: it has bytes, no snapshot keeps it, and its file
-            // is not one that is rewritten all the time.
+            // too. A version without bytes takes none.
             if let Body::File { size: size @ 1.., .. } = record.body
+                // The admin has not turned this limit off.
                 && terms.overwrites != BrakeRule::Off
+                // A snapshot keeps its versions whatever room the histories have, so a pin would save nothing more.
                 && !is_in_snapshot(self.view.index(), DisplacedVersion { made, size })
+                // Files that are rewritten all the time would pin cuts and raise alarms in normal operation.
                 && !self.is_rewritten_as_routine(path)?
             {
                 changes.displaced.push(DisplacedVersion { made, size });

@@ -221,12 +221,14 @@ impl Step<'_> {
 
         // This inode was in an earlier cut and has changed. If it was only growing, it is an upload.
         let changes_in_place = own_version.is_some() && !service.habits.growing.contains(path);
-        // A first version has all blocks, and pays only in later cuts. A service that has ended has none.
+        // Without a `former` version the patch has all blocks, and pays only in later cuts. A service that has ended
+        // has no later cuts.
         let patch_pays = former.is_some() || !service.is_at_rest();
         // An open file will change again. This includes an upload, whose bytes thus travel ahead of its last cut.
         let is_open = service.supervisor.open.contains_key(&stat.ino);
         let is_patched = (changes_in_place && patch_pays) || is_open;
-        // Without room for its first version, the file can still be sent from the folder.
+        // A patch from a `former` version needs room only for the changed blocks. A first version needs it for all, and
+        // would fail again if the last attempt lacked room. A closed file can then still be sent from the folder.
         let has_room = former.is_some() || !service.lacks_room();
         Ok((is_patched && has_room).then(|| PatchStart { store: store.clone(), former }))
     }
@@ -282,7 +284,7 @@ impl Step<'_> {
         Ok((orders, effort))
     }
 
-    /// Starts a job for the files of the draft that are not secured yet. If there are none, the attempt goes on at once.
+    /// Starts a job for the files of the draft that are not secured yet. Without any, the attempt goes on at once.
     pub(super) fn secure_draft(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
         let (mut orders, effort) = self.file_orders(service)?;
         // The job gets the outdated copies, since updating one is quicker than making a new one.
@@ -330,7 +332,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Starts the job that follows a whole pause: it completes the copies and patches, and syncs the files of the draft.
+    /// Starts the job that follows a whole pause: it completes the copies and patches, and syncs the draft's files.
     ///
     /// Without the sync, a writer that returns from a power outage could have less on its disk than its last cut, and
     /// its next cut would take that back on all hosts.
@@ -420,6 +422,7 @@ pub(super) fn take_job(
         if seen.same_inode(&read) && (seen.mode, seen.ids()) == (read.mode, read.ids()) {
             entry.bytes = DraftBytes::Secured(secured);
         } else if is_paused {
+            // No job follows that of the pause, so the cut would lack this file.
             return Err(Interruption::File(path, Obstacle::Changed));
         }
     }

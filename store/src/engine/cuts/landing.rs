@@ -109,6 +109,8 @@ impl Step<'_> {
                 directory.uneven.remove(&path);
             }
             entry.iter().try_for_each(|entry| self.land_entry(service, &path, entry, index))?;
+            // A copy or a patch owns a file, which is removed when the entry is dropped. Doing that here would hold up
+            // the engine, so those entries are left to another thread.
             service.landed_copies.extend(entry.filter(|entry| {
                 entry.secured().is_some_and(|secured| {
                     matches!(secured.bytes, SecuredBytes::Copy(_) | SecuredBytes::Patch(_))
@@ -182,6 +184,8 @@ impl Step<'_> {
         // the mark of a file whose times may hide a write.
         let is_logged = entry.has_new_bytes()
             || content_of(record.as_ref()) == entry.origin.as_ref().map(|origin| origin.content);
+        // An entry without secured bytes was not read for this cut, since it is known to have its origin's content or
+        // is no regular file. So no read has put its times in doubt.
         let times_show_writes =
             entry.secured().is_none_or(|secured| secured.trust != Trust::Nothing);
         // A directory or a symlink has its body from the survey. The test of the kind is only defensive.

@@ -217,7 +217,8 @@ impl Cuts {
     }
 
     /// Whether the next cut may find changes at a path. A check of the folder must then not take a difference from the
-    /// log for damage. A write without an event is not known here; the check excuses open files by a test of its own.
+    /// log for damage. A directory without unsent changes has no such excuse, or the check could never find anything
+    /// in a service. A write without an event is not known here; the check excuses open files by a test of its own.
     pub(super) fn may_find_changes(&self, path: &RelPath) -> bool {
         self.directories().any(|top| path.is_within(top) && self.unsent_since_ms(top).is_some())
     }

@@ -187,8 +187,8 @@ impl Step<'_> {
                     service.draft.entries.remove(path);
                     continue;
                 }
-                // A file that was open for writing in the pause changes with every cut, and does not count towards a
-                // mass overwrite.
+                // A file that was open for writing in the pause changes with every cut. It does not count towards a
+                // mass overwrite, or normal operation would pin cuts.
                 let is_open = service.supervisor.open.contains_key(&entry.seen.stat.ino);
                 after = self
                     .source_of(path, entry, is_open)?

@@ -158,8 +158,8 @@ impl From<IndexError> for Interruption {
 /// What earlier attempts have learnt about the files.
 #[derive(Debug, Default)]
 pub(super) struct Habits {
-    /// The SQLite databases whose last cut included commits from a write-ahead log, with the state of that log. A commit
-    /// changes only the log, so the times of the database do not show it.
+    /// The SQLite databases whose last cut included commits from a write-ahead log, with the state of that log. A
+    /// commit changes only the log, so the times of the database do not show it.
     pub(super) stamps: BTreeMap<RelPath, DatabaseStamp>,
     /// The inodes and paths of the files in the draft, and of those with several names. The supervisor lists only
     /// inodes, and a write through one hard link raises no event for the others.
@@ -193,7 +193,7 @@ impl Habits {
         }
     }
 
-    /// Forgets the name of a file that has left the draft. Those of hard links stay, since a row knows only one of them.
+    /// Forgets the name of a file that has left the draft. Those of hard links stay, since a row knows only one.
     pub(super) fn forget_sole_name(&mut self, path: &RelPath, stat: Option<Stat>) {
         if let Some(Stat { ino, nlink: ..=1, .. }) = stat {
             self.names.remove(&(ino, path.clone()));

@@ -39,7 +39,8 @@ pub(super) enum Task {
     /// Adjust to the turn whose changes this host still has to send, named by its *token*, the entry that granted its
     /// lock. With `None` there is no such turn, so cuts end and the service is forgotten.
     Follow(Option<Index>),
-    /// Turn cuts off, and forget the service unless its turn `goes_on`.
+    /// Turn cuts off. If the turn `goes_on`, the service is kept and sends single files. Otherwise it is forgotten, and
+    /// its supervisor is told that it has no turn.
     End { goes_on: bool },
     /// Cuts are off now: reread the files whose times may hide a late write, so that they are sent as ordinary edits.
     HandOver(Box<EndedCuts>),

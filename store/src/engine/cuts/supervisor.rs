@@ -166,8 +166,8 @@ impl Step<'_> {
             self.cuts.services.get(&message.directory).is_some_and(|service| {
                 service.token == message.token && !self.has_turn_ended(service)
             });
-        // `is_without_cuts`: a rule keeps the service from having cuts, so its supervisor will not be asked for a
-        // pause.
+        // With `is_without_cuts`, a rule keeps cuts off whatever the supervisor says. `NoTurn` then only makes it ask
+        // less often, and keeps it from warning that the service cannot be paused.
         if !is_of_running_turn || self.is_without_cuts(&message.directory) {
             self.effect(CutEffect::Answer(request, PauseAnswer::NoTurn));
             return Ok(());
@@ -210,8 +210,9 @@ impl Step<'_> {
                     // If pauses are long because the changed files are too large (`oversized`), the status names those.
                     service.growth.paused(pause_us, &attempt.oversized, self.now_ms);
                 }
-                // A pause without processes takes no time, and does not show that the service can be paused. Once it
-                // has been, it keeps its cuts even if pausing fails later.
+                // A service that has been paused keeps its cuts even if pausing fails later. A broken pause does not
+                // show that it can be paused, nor does one without processes, which takes no time. If they counted, a
+                // service that can never be paused would not be sent file by file, and its standbys would stay behind.
                 service.was_paused |= is_whole && pause_us > 0;
                 match service.phase() {
                     // The report is of an earlier attempt's pause, and must neither confirm nor fail this one.

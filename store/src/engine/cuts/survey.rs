@@ -176,8 +176,9 @@ impl Step<'_> {
         };
         let now = sight.as_ref().map(|sight| sight.stat);
         // A process outside the service is not paused, and can write a file and commit an SQL row for it before the
-        // database is copied. So a second survey in the pause adds such files. It takes no deletion and no database
-        // (`takes_late`); their marks stay for the next cut.
+        // database is copied. So a second survey in the pause (`only_adds`) adds such files.
+        // `takes_late` refuses a deletion, since the copied database may still name that file. It refuses a database,
+        // since a newer copy could name files that are later still. Their marks stay for the next cut.
         if service.only_adds() && !self.takes_late(path, known, now)? {
             return Ok(());
         }
@@ -480,6 +481,8 @@ impl Step<'_> {
         let elsewhere = if is_new { rows.tables()?.of_inode(stat.ino)? } else { None };
         let elsewhere = elsewhere.map_or(Ok(None), |id| rows.get(id))?;
         let own = elsewhere.iter().chain(row).find(|row| has_inode(row));
+        // A file without a row of its own falls back on that of the file it replaces. With equal numbers it then keeps
+        // that owner's names. Translating the numbers anew could send a change of this host's accounts as an edit.
         let seen = self.seen_for_cut(
             &mut service.draft,
             sight,
@@ -530,7 +533,8 @@ impl Step<'_> {
         let is_known = then.zip(origin.as_ref()).is_some_and(|((content, then), origin)| {
             content == origin.content && is_unwritten(&then, stat, suspicion)
         });
-        // It has changed since the survey before the pause, so the next attempt does not copy it early.
+        // It has changed since the survey before the pause, so the next attempt does not copy it early. That only
+        // saves a copy that would be outdated again.
         if service.is_paused()
             && former.as_ref().is_some_and(|former| !former.seen.stat.same_content_hint(stat))
         {

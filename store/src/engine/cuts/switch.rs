@@ -126,19 +126,21 @@ impl Switch {
     /// Whether cuts are being turned on for a service that relies on them. Its single files then wait for the first cut,
     /// since they would give the log a mixture of moments.
     pub(super) fn withholds_single_files(&self, standing: &Standing) -> bool {
-        // They do not wait during an adoption, or if cuts are `Off` and the folder lacks a file. Either may itself wait
-        // for one of those single files, and cuts would then never begin.
         let must_wait = match standing.logged {
             // Nothing is being turned on. If this disk may not take the cuts, they are turned off first.
             CutMode::On => false,
             // A service that has not had cuts relies on none, and may never get them.
+            // Without `is_whole`, a file that the folder lacks could itself wait for one of the withheld files, and
+            // cuts would never begin.
             CutMode::Off => standing.has_had_cuts && standing.is_whole,
             // The service had cuts until the fallback. Once that ends, its files may be ones that it cannot carry.
             // So they wait even while the folder lacks a file, as during the scan after a restart. The engine lets
             // just those pass that such a file waits for (`rows_needed_for_cuts`).
             CutMode::Failed => true,
         };
-        // Unless cuts are wanted, none would come, and the files would wait for ever.
+        // Unless cuts are wanted, none would come, and the files would wait for ever. Nor do cuts begin during an
+        // adoption, which may itself wait for one of these files, and can last as long as a path is unreadable or
+        // hidden by a mount. The service would send nothing for all that time.
         must_wait && !standing.is_adopting && self.wanted(standing) == CutMode::On
     }
 

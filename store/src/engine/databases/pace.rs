@@ -119,8 +119,10 @@ impl CopyPace {
     /// A flush has begun. What has disturbed or locked the database may be over, so the next attempt does not wait.
     pub(super) fn retry(&mut self) {
         self.is_due = true;
-        // The attempt under way may be the one that makes the database stuck. Once that many have failed, a further
-        // flush does not add to the attempts that are owed, or a series of flushes would keep the first from giving up.
+        // If it is stuck already, the flush would give up without an attempt, although the database may be free now.
+        // Below `STUCK_FAILURES`, the attempt under way may be the one that makes it stuck, with the same result.
+        // Otherwise an earlier flush is still owed an attempt. Adding more would let a series of flushes keep that one
+        // from ever giving up.
         if self.is_stuck() || self.failures.is_none_or(|(count, _)| count < STUCK_FAILURES) {
             // The flush gives up only after an attempt that began after it. One that is under way does not count.
             self.owed = 1 + u8::from(self.is_attempting());

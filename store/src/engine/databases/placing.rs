@@ -396,6 +396,8 @@ impl Engine {
         record: &Record,
         staged: &Name,
     ) -> Placing<Option<Cleared>> {
+        // Only a database can be written into an open one. For any other version, the database is treated as leaving
+        // its name, so the change waits for its writers to close it.
         let content = content_of(Some(record)).filter(|_| self.may_bring_database(id, record));
         self.clear_database(local, row, content.map(|content| (staged, content)))
     }
@@ -475,7 +477,8 @@ impl Engine {
         // Any commits in it are those of the replaced version: `clear_database` had them read before it held the file.
         self.remove_kept_wal(kept);
         // Without its write-ahead log, the file is not the version under whose hash the history would keep it. So it is
-        // deleted, and this host's history lacks that version.
+        // deleted, and this host's history lacks that version. If the deletion fails, the caller retires the file, so
+        // that it does not stay in staging.
         Ok(has_filled_wal && self.disk.staging.unlink(name).is_ok())
     }
 

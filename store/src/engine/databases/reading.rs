@@ -180,6 +180,8 @@ impl Engine {
         }
         self.cancel_offer(id);
         self.forget_content(id)?;
+        // A look that is awaited already, as during a rest, leads to the next copy by itself. Without one, only
+        // settling asks for it: a commit to the WAL brings no sighting of the database file.
         Ok(!self.pending.awaits_look(id))
     }
 

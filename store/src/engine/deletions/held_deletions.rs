@@ -245,7 +245,8 @@ impl HeldDeletions {
     pub(super) fn hold_for(&mut self, pending: &Pending, now_ms: u64, wall_ms: u64) -> HoldNote {
         self.drop_decided(pending);
         // A hold of overwrites takes more changes at any age: overwriting may be slow, and one decision must cover it
-        // all. It was chosen here too, so `recent` below is normally the same hold.
+        // all. It was chosen here too, so `recent` below is normally the same hold, and their order does not
+        // matter then.
         let of_overwrites = self.holds.iter().rfind(|(_, held)| held.kind == HoldKind::Overwrites);
         let of_overwrites = of_overwrites
             .map(|(number, facts)| HoldNote { number: *number, since_ms: facts.since_ms });

@@ -222,6 +222,7 @@ impl Engine {
     pub(super) fn still_has_content(&self, id: FileId, content: ContentId) -> Result<bool, Fatal> {
         // A file without a row has yet to be placed here, so nobody here has deleted it.
         let Some(local) = self.row_of(id)? else { return Ok(true) };
+        // This is only defensive: a row and the link from its file are removed together.
         let Some(row) = self.row(local)? else { return Ok(true) };
         // A copy that was deleted or overwritten here is about to leave the log too. One that is not read yet may have
         // been overwritten, and does not count either. `content` is `None` for a deleted or unread file, so the test of

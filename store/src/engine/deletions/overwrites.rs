@@ -144,7 +144,8 @@ impl Engine {
         // The extra room is only for the time of a hold, or it would just raise the limit. Large files, and those in
         // the directories of the accident, would use it up at once.
         if is_holding && !is_covered && version.size <= INLINE_BYTES_MAX {
-            // A hold must not keep a renewed certificate back, so small files elsewhere may use some of the spare tenth.
+            // A hold must not keep a renewed certificate back, so small files elsewhere may use some of the spare
+            // tenth.
             room = HistoryRoom {
                 bytes: room.bytes.saturating_add(room.bytes / 20),
                 versions: room.versions.saturating_add(room.versions / 20),
@@ -192,9 +193,9 @@ impl Engine {
         Ok(row.base.is_none() && is_large && row.content().is_some() && self.is_weighed(id, row)?)
     }
 
-    /// Whether the brake applies to the change of a row. An approved change is not held a second time. Ignore files and
-    /// paths with `hold=never` are exempt. If an edited ignore file were held, every change that its new rules match
-    /// would wait too.
+    /// Whether the brake applies to the change of a row. Approved changes are exempt, or an approved mass would reach
+    /// the limit again and be held anew. So are ignore files and paths with `hold=never`. If an edited ignore file were
+    /// held, every change that its new rules match would wait too.
     ///
     /// A draft also asks about rows outside the outbox, because other rows need them. Their changes are not sent yet,
     /// and may be unread or in a hold already. They are weighed once they are queued.
@@ -390,8 +391,12 @@ impl Engine {
         let brake = draft.brake.as_ref().unwrap_or(&state.count.brake);
         let pinned = state.pinned_bytes.saturating_add(draft.pinned_bytes);
         let is_mass = brake.weigh(state.rule, ROOM_MIN, version) == Verdict::Hold
+            // The brake does not count pinned versions, so the first test misses a mass of them. Beyond `ROOM_MIN`,
+            // `stays_pinned` needs the space that the others have for them now. An old figure could fill their disks.
             || (is_in_snapshot(&self.index, version)
                 && pinned.saturating_add(version.bytes()) > ROOM_MIN.bytes);
+        // A single large version is no mass, but may exceed the room. Without asking, it could be weighed against the
+        // estimate from this node's own disk (`load_overwrites`).
         if !is_mass && version.bytes() <= ROOM_MIN.bytes {
             return Ok(true);
         }

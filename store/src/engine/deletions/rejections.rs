@@ -154,6 +154,7 @@ impl OpenRejections {
 
     /// When the next answer is due at the latest.
     pub(super) fn deadline(&self) -> Option<u64> {
+        // The time of an answer that was given may be past, and would make the engine spin until the restores end.
         self.open.values().filter(|open| open.waiting.is_some()).map(|open| open.answer_ms).min()
     }
 

@@ -72,7 +72,8 @@ impl Engine {
     /// beside a hold, or are held as overwrites if no history has room for their bytes.
     ///
     /// An overdue series of deletions has reached its time limit, and still goes on. The files that were there before
-    /// it may be the next to go, so they replace nothing.
+    /// it may be the next to go, so they replace nothing. After any other series, files from before it can count too:
+    /// some installers write the new files first.
     pub(super) fn take_replaced(&mut self, end: SeriesEnd) -> Result<Vec<Loss>, Fatal> {
         let from_ms =
             if end == SeriesEnd::Overdue { self.deletions.held.series.began_ms() } else { 0 };
@@ -101,7 +102,8 @@ impl Engine {
         let held = &mut self.deletions.held;
         let back: Vec<_> = back.into_iter().filter_map(|file| held.breaker.remove(file)).collect();
         for loss in back.iter().chain(&replaced) {
-            // An escaped deletion was committed before its hold began, but was counted among the losses of that hold.
+            // A hold can end by itself only if at least half of its losses are noted here. An escaped deletion was
+            // committed before its hold began, but is among those losses. Without it, an upgrade could stay held.
             if let Fate::Held(number) | Fate::Escaped(number) = loss.fate {
                 held.note_replaced(number);
             }

@@ -68,6 +68,7 @@ impl Engine {
         // An unread ignore file is not sent yet, and comes here again when it is read. A directory that was not renamed
         // ignores nothing new.
         let Some(content) = self.held_state(id, row)? else { return Ok(false) };
+        // Only a directory is exempt. An edited ignore file has its path in the log too, and would never be held.
         if row.is_seen_directory() && self.takes_a_place(id)? {
             return Ok(false);
         }
@@ -84,6 +85,7 @@ impl Engine {
         // did.
         let files_before = lately.first().map_or(files, |change| change.files);
         if count == 0 || !rule.is_exceeded(sum, files_before) {
+            // A note of a harmless change would add nothing to the sum, but could fix `files_before` too early.
             if count > 0 {
                 lately.push(IgnoredLately { row: id, content, count, files, at_ms: now_ms });
             }

@@ -40,7 +40,8 @@ impl Engine {
         // anew.
         let ended = self.deletions.ended_series.take();
         // `is_reported` is false while the watcher has more deletions to report, or walks the folder. The first part of
-        // `rm -r` could then pass, and files that were only moved would count as deleted.
+        // `rm -r` could then pass, and files that were only moved would count as deleted. With a count of zero there
+        // is nothing to decide.
         if !self.may_weigh()
             || !self.deletions.held.is_reported(self.clock.now_ms)
             || self.pending.weighing_count() == 0
@@ -200,6 +201,7 @@ impl Engine {
     ) -> Result<Vec<Deletion>, Fatal> {
         let kept = self.kept_by_git_among(&deletions, survey)?;
         for id in &kept {
+            // Approved, and not merely passed, so that a hold for the other deletions does not take it back.
             self.pending.approve_deletion(*id);
             // The brake on overwrites counts the bytes of deleted files too, since they need the same room in the
             // histories, and could hold these. An approval in the row exempts them, also after a restart. Without the

@@ -38,7 +38,8 @@ impl Engine {
         known: Option<&Seen>,
     ) -> ReplicatedAttributes {
         if attached.xattrs.has_long_lists() {
-            // Lists that are too long for the log are only a placeholder here.
+            // Lists that are too long for the log were replaced by a placeholder, which has none of their entries. So
+            // the tests below could not tell which entries the disk lacks, and would only add some to the placeholder.
             return attached;
         }
         // Without a row, no entries are known that could be added. The filter only saves work: if the disk has no list
@@ -115,6 +116,7 @@ impl Engine {
     /// Reads back the lists of an entry that the daemon made with `wanted`. A number that it has kept for a renamed
     /// account reads as the new name, but stands for the account in `wanted`.
     pub(in crate::engine) fn with_kept_names(&mut self, read: Xattrs, wanted: &Xattrs) -> Xattrs {
+        // Without lists, or with only the placeholder for long ones, there are no entries to rename.
         if !read.has_lists() || read.has_long_lists() {
             return read;
         }

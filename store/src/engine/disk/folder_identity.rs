@@ -210,6 +210,8 @@ pub(in crate::engine) fn check(
         Standing::Anew => {
             // With the old rows, each file that this folder lacks would be deleted on all hosts.
             forget_placed(index)?;
+            // With `known`, the folder may be a copy or an older state of this node's own. Only as a former folder are
+            // its old versions brought up to date, and not sent as edits.
             // Without `known`, only the mark of another cluster leads here, so this log has placed none of these files.
             let claim = if known.is_some() { Claim::Former } else { Claim::ExistingFiles };
             // The operator's policy is for a join, and this node is a member already. A `--discard-local` that is left

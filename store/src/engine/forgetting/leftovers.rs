@@ -116,6 +116,8 @@ impl Engine {
             // worker, which would otherwise believe that staging still has it. Names with `t.` are the transfers of the
             // content worker, which removes them itself.
             if content_of_whole(&name).is_some() {
+                // The worker counts one offer of the given node as used. With another node's id, it could take an offer
+                // for done whose change is still to come.
                 self.retire_staged(content, self.me);
             } else if !text.starts_with("t.") {
                 // This is `k.HASH`, a small content that the engine wrote here to move it into the history at once. It

@@ -83,6 +83,7 @@ impl Engine {
                 }
                 // A carried edit needs its conflict copy once another file gets its former path.
                 self.carried_touched(&touched);
+                // After an own entry, the times that this node sent have arrived, so flushes stop waiting for them.
                 self.directory_times_applied(&timed, origin == self.me)?;
                 self.count_bytes(&change);
                 self.note_changes(position.index, origin, &touched);
@@ -110,7 +111,7 @@ impl Engine {
                     self.outbound.pace.share(self.clock.now_ms);
                 }
                 // The proposal of this run has arrived, so the log can stop sending it. Serials are counted for each
-                // node and run, so another node's entry or a replayed one says nothing about it.
+                // node and run, so another node's entry or a replayed one (not `is_live`) says nothing about it.
                 if origin == self.me && serial == self.outbound.last_serial && self.is_live() {
                     self.out.push_back(Outgoing::Log(Command::Settled(serial)));
                 }
@@ -247,6 +248,7 @@ impl Engine {
         if origin != self.me {
             return false;
         }
+        // A former run's proposal is not the one in flight, and its serial must not become this run's last one.
         if proposal.incarnation != self.incarnation {
             return self.takes_former(proposal);
         }
@@ -350,6 +352,7 @@ impl Engine {
                 let is_own_cut = is_cut && after.author == self.me;
                 // A large cut would overflow the memory, and a file in staging for each content is slow.
                 let is_large_cut = is_cut && inline.len() > OPS_MAX;
+                // What the spool does not take is remembered like any other content, or it could not be placed.
                 let is_kept =
                     is_own_cut || (is_large_cut && self.spool_incoming(touch.id, content, data));
                 if !is_kept {

@@ -225,8 +225,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Stores the notes about half-set rows, so that they outlast a kill. If the file can be read, its row takes in the
-    /// part that was set instead.
+    /// Stores the notes about half-set rows, so that they outlast a kill. They are not synced, so a power outage may
+    /// lose them. This is needed only if a row's file cannot be read; otherwise the row takes in the part that was set.
     fn save_half_set(&self) {
         let save =
             |dir| state_file::save(&dir, HALF_SET_FILE, &self.inbound.half_set, Survives::Kill);

@@ -367,11 +367,12 @@ impl Engine {
         let mut ops = Vec::new();
         for id in self.inbound.carried.due() {
             let edit = self.inbound.carried.get(id).cloned();
-            // A copy is needed only while the edit is the file's current version and not listed as a conflict anyway.
-            // It is possible only if the log accepts the path.
             let current = edit.zip(self.index.record(id)?).filter(|(edit, record)| {
+                // The operation names only the file. After a later version, it would copy other bytes than the edit's.
                 edit.made == Some(record.made())
+                    // The log would not accept any other path.
                     && edit.path.checked().is_ok_and(|path| path.len() <= PATH_BYTES_MAX)
+                    // A conflict copy is listed among the conflicts already, so an edit in it is not hidden.
                     && record.conflict_of.is_none()
             });
             match current {

@@ -93,6 +93,7 @@ impl CarriedEdits {
     /// The record for an edit of a file at `path`. An unfinished edit keeps its first path, since its program still
     /// believes the file to be there. A finished one is replaced, since only the current version can need a copy.
     fn entry(&mut self, id: FileId, path: RelPath) -> &mut CarriedEdit {
+        // A file that is listed already needs no room, so no other edit has to lose its copy for it.
         if self.edits.len() >= EDITS_MAX && !self.edits.contains_key(&id) {
             // Edits have no age here, so the one with the lowest file id makes room, finished or not.
             self.edits.pop_first();
@@ -142,6 +143,8 @@ impl CarriedEdits {
     fn change(&mut self, id: FileId, change: impl FnOnce(&mut CarriedEdit)) {
         let Some(edit) = self.edits.get_mut(&id) else { return };
         change(edit);
+        // Dropped with `made`, the version in the log would get no conflict copy. Dropped while unfinished, the rest of
+        // the edit would be proposed for the file's new path, and would not meet the file that took the old one.
         if edit.made.is_none() && !edit.is_unfinished {
             self.edits.remove(&id);
         }
@@ -202,13 +205,14 @@ impl CarriedEdits {
     }
 
     /// The renames that this disk has followed since a time, the newest first. An equal time counts, because the clock
-    /// of a file system is coarse.
+    /// of a file system is coarse: an edit just before the rename would otherwise get no conflict copy.
     pub(super) fn followed_since(&self, time: Time) -> impl Iterator<Item = &Departure> {
         self.followed.iter().rev().take_while(move |(at, _)| *at >= time).map(|(_, rename)| rename)
     }
 
     /// The renames of this host after the log entry that has an edit, the newest first. The caller undoes them to find
     /// the path that the file had in that entry. An earlier rename is part of that path, and must not be undone.
+    /// Nor must one in the same entry: that edit came from this host too, so no other host's edit was overlooked.
     pub(super) fn moved_here_after(&self, entry: Index) -> impl Iterator<Item = &Departure> {
         self.own.iter().rev().take_while(move |(at, _)| *at > entry).map(|(_, rename)| rename)
     }

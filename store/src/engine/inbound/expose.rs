@@ -245,9 +245,11 @@ impl Engine {
     }
 
     /// Tells the content worker which large version is here, if the next one has to be fetched: the chunks that both
-    /// share need not travel. A version that is named by a tree comes as a patch instead of in chunks.
+    /// share need not travel.
     fn offer_as_basis(&mut self, why: &WaitReason, old: &Base, record: &Record) {
         if let (WaitReason::Content(_), Some(basis)) = (why, large_content(&old.view.body))
+            // This only saves work. A version that is named by a tree comes as a patch, so the worker would read the
+            // whole old file to list chunks that a patch does not use.
             && !large_content(&record.body).is_some_and(ContentId::is_tree)
         {
             // Before the fetch, which may be among the messages already.

@@ -76,6 +76,7 @@ impl Engine {
         }
         for touch in touched.iter().filter(|touch| touch.after.is_none()) {
             if let Some(last) = touch.before.as_ref().filter(|last| last.body == Body::Directory)
+                // This bounds the memory that a mass deletion takes. Further directories are forgotten.
                 && deleted.len() < DELETED_MAX
             {
                 let parent = Trace::File(last.parent);
@@ -152,6 +153,7 @@ impl Engine {
     ) -> Result<Home<Id>, Fatal> {
         for (mut at, name) in self.former_places(row)? {
             let mut missing = Vec::new();
+            // No valid path is deeper. The bound also ends the climb if the last places form a cycle.
             while missing.len() < DEPTH_MAX {
                 // The other kind of trace is a directory of which the history knows only the path. It has no id to look
                 // up.

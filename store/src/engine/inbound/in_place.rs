@@ -50,7 +50,8 @@ impl Engine {
         let found = DatabaseStamp::of(dir, &record.name).present();
         // A file with any bytes is a user's own, which the write would destroy without a conflict copy.
         let Some(stamp) = found.filter(|stamp| is_empty(&stamp.database)) else { return Ok(false) };
-        // An empty file with a row is a change of this disk, and is compared like any other.
+        // An empty file with a row is a change of this disk or another file of the log, and `free_name` decides about
+        // it. The write would put this version into that file, and `row_of_written` takes over no row with a base.
         if self.row_at(parent, &record.name)?.is_some() {
             return Ok(false);
         }
@@ -60,6 +61,7 @@ impl Engine {
             staging: &self.disk.staging,
             name: &staged.name,
             content,
+            // The file is empty, so there is no former version that it must still have.
             replaces: None,
         };
         let attempt = Attempt {

@@ -224,7 +224,8 @@ impl Engine {
         };
         if row.is_displaced() && self.row_of(file)?.is_some_and(|other| other != id) {
             // This is a late edit in quarantine. Another row stands for the file, and will get this content. With it in
-            // its base, this row is no edit any more, and goes to the history.
+            // its base, this row is no edit any more, and goes to the history. Linked below, it would take the base
+            // from that row, whose file in the folder would then be sent as a new one.
             if let Some(base) = &mut row.base {
                 base.view.body = body;
             }
@@ -256,7 +257,8 @@ impl Engine {
             other_row.base = None;
             self.set_row(other, Some(&other_row))?;
             if is_here {
-                // Two rows of one directory: this one stays, with all that is below the other.
+                // One name holds only one entry on the disk, so the other row has no file of its own to send. It is
+                // removed. If it is a directory's, the rows below it move to this one, or they would lose their parent.
                 self.take_over(other, id)?;
             } else if displaced.is_none() {
                 // The other row is in the folder, and is sent as a new file. One in quarantine is not compared yet:
@@ -301,6 +303,7 @@ impl Engine {
         let Some(first) = self.row(first)?.filter(|first| first.seen.is_some()) else {
             return Ok(false);
         };
+        // Only a row at the log's place is preferred to this one. Otherwise the copy that stays would be out of place.
         let is_there = self.place_of(&first)? == place_in_log(record)
             // A user may just have moved that file here, for example to keep a conflict copy. The only copy would then
             // go to quarantine. After a failed look the row is believed. Otherwise `link_to` would take its base away,

@@ -194,6 +194,7 @@ impl Engine {
         let files = self.candidates(sought)?;
         for file in files.iter().copied() {
             let Some(record) = self.index.record(file)? else { continue };
+            // A version of this node up to `after` is of an earlier edit, even if it has the same bytes.
             let is_own = record.author == self.me && record.made() > sought.after;
             // If another host sent the same bytes, the log has merged the two and kept that author. This leaves only
             // the modification time as a sign. A directory's time changes with its entries, and proves nothing.

@@ -66,7 +66,8 @@ pub(in crate::engine) struct PatchWrites {
 
 impl PatchWrites {
     /// Whether no file waits here to be placed, so that the engine needs no tick for it. A verdict needs none: its row
-    /// waits for a look, which has a timer, and asks again then.
+    /// waits for a look, which has a timer, and asks again then. An entry of `open_since_ms` is only a time, and has no
+    /// result to collect.
     pub(super) fn is_empty(&self) -> bool {
         self.in_place.is_empty() && self.building.is_empty() && self.built.is_empty()
     }
@@ -142,8 +143,8 @@ pub(super) fn open_quietly(
     file.stat().ok()?.same_content_hint(expected).then_some(file)
 }
 
-/// Turns a file of the folder into a later version. The sync keeps a service that starts here from depending on bytes that
-/// only the page cache has.
+/// Turns a file of the folder into a later version. The sync keeps a service that starts here from depending on bytes
+/// that only the page cache has.
 pub(super) fn write_in_place(
     store: &PatchStore,
     dir: &Dir,

@@ -220,6 +220,8 @@ impl Engine {
         let Some(rows) = self.rows().below(id, SWEPT_MAX)? else { return Ok(true) };
         for below in rows {
             let is_vacant = self.row(below)?.is_none_or(|row| row.state() == RowState::Vacant);
+            // A vacant row has neither a file nor a base. If its creation is in flight, it is about to get a base, and
+            // is needed to send the file's deletion.
             if !is_vacant || self.pending.is_in_flight(below) {
                 return Ok(true);
             }
@@ -249,7 +251,8 @@ impl Engine {
             Err(error) => return self.keep(id, Quarantined::Failed(error.errno())),
         };
         if row.seen.is_some() && now.is_none() {
-            // Somebody has removed it. No look can reach the rows below it, so their files are placed anew.
+            // Somebody has removed it. No look can reach the rows below it, so their files are placed anew. A row
+            // without `seen` was known to have no file, and may still have to wait below.
             self.pending.release(id);
             return self.drop_rows_from(id);
         }
@@ -309,7 +312,8 @@ impl Engine {
                 // never compared with the log, so it need not be read.
                 return self.record_content(id, row, stat, Body::Directory);
             }
-            // No placing is queued that would remove it, so without a comparison it would stay for ever.
+            // No placing is queued that would remove it, so without a comparison it would stay for ever. A directory
+            // that waits for no name can look overdue too, but has to be emptied by `sweep_directory`.
             if waits_for_name && self.is_overdue(&row) {
                 return self.settle_aside(id, &row);
             }
@@ -613,6 +617,7 @@ impl Engine {
             return Ok(());
         }
         let into = match into {
+            // `into != id` is only defensive, for the same reason.
             Some(into) if into != id && self.is_directory(into)? => into,
             // No directory can take its entries, and they may be a user's.
             _ => return self.return_to_folder(id, row),
@@ -661,7 +666,8 @@ impl Engine {
         to: &Dir,
     ) -> Result<(), Fatal> {
         let known = self.row_at(directory, name)?;
-        // An entry that is being proposed stays where the proposal says, until the outcome is known.
+        // The outcome of a proposal in flight can write the proposed place into the row's base. A conflict copy's name
+        // given meanwhile would then be sent as a user's rename, and an evicted file would count as displaced.
         if let Some((id, _)) = &known
             && self.pending.is_in_flight(*id)
         {

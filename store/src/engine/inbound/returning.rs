@@ -103,11 +103,13 @@ impl Engine {
         // nothing is left there for it to conflict with. While the directory is in the log, the name may belong to the
         // newer version. A file of unknown origin is not known to be an edit, so it never takes the plain name.
         let keeps_name = file.is_some() && self.home_in_log(&row)?.directory().is_none();
-        // This is remembered so that the log lists the new file as a conflict of the old one, which it can from this
-        // level on. It is saved before the move, in case of a kill. Only a regular file is noted: a directory or
-        // symlink returns as a plain new entry.
+        // This is remembered so that the log lists the new file as a conflict of the old one. It is saved before the
+        // move, in case of a kill.
         if let Some((file, seen)) = file.zip(row.seen.as_ref())
+            // A directory or symlink returns all the same, but is not listed. The log does not demand this limit: it
+            // would take the note for any kind.
             && seen.stat.kind == Kind::File
+            // The log can list such a conflict only from this level on.
             && self.index.level() >= Level::RULES
         {
             self.inbound.carried.came_late(&seen.stat, file);
@@ -236,7 +238,8 @@ impl Engine {
     /// The note for a new file, if it is a displaced edit that went back into the folder: its conflict is to be listed.
     pub(in crate::engine) fn late_edit_note(&self, row: &Placed) -> Option<Note> {
         let file = self.inbound.carried.late_edit_of(&row.seen.as_ref()?.stat)?;
-        // A user who has renamed it has dealt with it.
+        // Under any other name there is no conflict to list. Either a user has renamed the file and so dealt with it,
+        // or it returned under its plain name because the log had deleted its directory.
         String::from_utf8_lossy(row.name.as_bytes())
             .contains(".conflict-")
             .then_some(Note::CopyOf(file))

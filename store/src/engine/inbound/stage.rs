@@ -105,7 +105,8 @@ impl Engine {
         {
             return true;
         }
-        // If the disk refuses, the checkpoint reports it.
+        // With an empty spool there is nothing to wait for, and `all` alone would put the checkpoint off for ever. If
+        // the disk refuses a content, the checkpoint goes ahead and reports that.
         !next.is_empty()
             && next.into_iter().all(|(id, content)| self.stash_incoming(id, content).is_ok())
     }
@@ -123,7 +124,8 @@ impl Engine {
         self.inbound.incoming.remove(id);
         if u64::try_from(data.len()).is_ok_and(|len| len <= INLINE_BYTES_MAX) {
             // The file may turn out not to need it, and then it has to be cleared from staging. A larger content is a
-            // client's write, which may carry up to `PUT_BYTES_MAX` in its entry. That one is not noted here.
+            // client's write, which may carry up to `PUT_BYTES_MAX` in its entry. The sweep could clear that one
+            // too, but is not told of it. At worst it takes up space in staging until the next start retires it.
             self.contents.staging_gc.stashed(content);
         }
         Ok(())

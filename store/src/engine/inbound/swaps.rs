@@ -113,8 +113,10 @@ impl Engine {
         };
         let place = self.place_of(&other)?;
         let is_directory = directory_of(&other).is_some() && record.body == Body::Directory;
-        // It is still where disk and log last agreed, so the log has moved it and no user here has.
+        // A directory that is at the log's place already will not be moved, so a wait for its merge would never end.
         let is_coming = place != place_in_log(&record)
+            // It is still where disk and log last agreed. If a user here has renamed it, that rename is sent first, and
+            // it may never come to this name.
             && other.base.is_some_and(|base| base.view.place == place);
         // A directory cannot be exchanged with one that is above or below it.
         let is_successor = is_directory
@@ -168,6 +170,8 @@ impl Engine {
             return Ok(None);
         }
         // With a base, the directory at the name is one that the log has deleted: a former release, not a new `mkdir`.
+        // If it stays apart, the caller renames it aside (`move_kept_aside`), and its ignored files follow from there.
+        // A new directory would become a conflict copy instead. Its pins are not checked.
         let stays_apart = there.base.is_some()
             // A *pin* keeps a name ignored after its rule has gone. A merge would part such a file from its pin, and it
             // would be sent. `has_pins` is true for any pin on this host, not only for one in this directory.

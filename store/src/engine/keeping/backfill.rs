@@ -303,12 +303,13 @@ impl Engine {
         let Pass::After(after) = self.keeping.backfill.small_files else { return Ok(()) };
         let records = self.index.records(after, PER_TICK)?;
         for (_, record) in &records {
-            // An empty file has no bytes, and packs are only for small contents. Full packs would make room by dropping
-            // old versions. `whole_piece` reads the bytes and checks their hash, so a file that was edited meanwhile is
-            // skipped.
+            // An empty file has no bytes, and packs are only for small contents.
             if let Body::File { content, size: size @ 1..=INLINE_BYTES_MAX } = record.body
+                // Full packs would make room by dropping old versions.
                 && self.disk.history.has_room_in_packs(size)
+                // A second copy in the history would only waste room.
                 && !self.disk.history.has_version(content)
+                // This checks the hash of the bytes, so a file that was edited meanwhile is skipped.
                 && let Some(data) = self.whole_piece(content, size)?
             {
                 self.disk.history.pack(content, &data);

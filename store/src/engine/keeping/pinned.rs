@@ -211,8 +211,8 @@ impl Engine {
             // The log has displaced it, but it is still on this disk, and enters the history when its file is replaced.
             Lack::Leaving
         };
-        // A content is reported as lost after two failures. Without other nodes, the first one needs no attempt. The
-        // other two kinds are still on this disk.
+        // A content is reported as lost after two failures. Without other nodes no fetch can succeed, so the first is
+        // counted at once, which only brings the report one pause earlier. The other two kinds are still on this disk.
         let is_lost = matches!(lack, Lack::Missing | Lack::Deleted) && self.peers().is_empty();
         let failed = is_lost.then_some((FetchFailure::NobodyHasIt, 1));
         self.keeping.wanted.note(content, WantedContent { size, lack, spans, failed });

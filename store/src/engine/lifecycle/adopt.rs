@@ -152,6 +152,7 @@ impl Engine {
 
     /// Whether the log has moved on from a file in a way that leaves no row in the history, such as a rename.
     fn is_outdated(&self, row: &Placed, view: &View) -> Result<bool, Fatal> {
+        // A row below a directory in quarantine has no path to look up, so only the guess by content is left.
         let Some(path) = self.own_path(row)? else { return self.was_renamed(view) };
         let Some(seen) = &row.seen else { return Ok(false) };
         // The *exact past* is the index's record of each recent change, with the former names of files. For older
@@ -223,7 +224,7 @@ impl Engine {
         // `may_be_known` is false if the adoption has ended meanwhile, or if the file was hashed in the directory of
         // another writer. The test prevents no harm: it only lets such a file keep its hash.
         Ok(self.may_be_known(id, row)?
-            // Other nodes probably have these bytes, and an offer without the hash would make them copy the file.
+            // If the content is known, other nodes probably have it. An offer without the hash would make them copy it.
             && !self.is_content_known(body)?
             // An outdated file is replaced or removed, so other nodes need not copy it either.
             && self.recognise(id, &Placed { seen, ..row.clone() })?.is_none())
@@ -301,10 +302,13 @@ impl Engine {
         Ok(path.map_or(Ok(false), |path| self.index.has_history_below(&path))?)
     }
 
-    /// Whether the log or its history has this content at any path. An empty file counts as known: it has no bytes to
-    /// lose.
+    /// Whether the log or its history has this content at any path. Callers ask it to tell a version of the log from
+    /// bytes that exist only on this disk.
     pub(in crate::engine) fn is_content_known(&self, body: &Body) -> Result<bool, Fatal> {
         let Body::File { size, content } = body else { return Ok(false) };
+        // An empty file has no bytes that only this disk could have, so it counts as known even if the log never had
+        // one. Otherwise the sweep of the quarantine would return an empty file without a base to the folder, as if it
+        // held a user's work.
         Ok(*size == 0
             || !self.index.holders_of_content(*content, 1)?.is_empty()
             || !self.index.newest_history(&HistoryFilter::Content(*content), 1)?.is_empty())

@@ -86,7 +86,8 @@ pub(in crate::engine) struct Adoption {
     note: AdoptionNote,
     /// When the adoption of a former folder before this one began.
     earlier_start: Option<Time>,
-    /// Once all else is adopted: the paths that could not be read, for which it goes on.
+    /// Once all else is adopted: the paths that could not be read or that a mount hides. It goes on for them, or their
+    /// outdated files would be sent as edits when they turn up.
     unread: Option<Vec<RelPath>>,
     /// The large files that were read, and are no versions of the log. Without this note, they would be hashed again
     /// and again instead of being offered.
@@ -193,6 +194,8 @@ impl Adoption {
     /// user's copy. Comparing the two with each other would not do: in a copy of the folder, their ages only show the
     /// order of copying.
     pub(super) fn earlier_began_between(&self, older: &Stat, newer: &Stat) -> bool {
+        // An old name that was made after that start is not what that adoption left behind. A new name from before it
+        // was not fetched by it. In both cases the old name may be a user's copy, which must not be removed.
         self.earlier_start.is_some_and(|start| was_there(older, start) && !was_there(newer, start))
     }
 }

@@ -46,6 +46,7 @@ impl Engine {
         // `is_live`), it is not known which files are still to be placed, so the floor could pass files that the disk
         // lacks.
         let is_able = self.is_live() && !self.waits_for_space();
+        // A second checkpoint would overwrite `running`, and the end of the first sync would vouch for its files too.
         self.lifecycle.checkpoint.running.is_none() && is_able && changed
     }
 
@@ -56,14 +57,14 @@ impl Engine {
     }
 
     pub(in crate::engine) fn checkpoint_tick(&mut self) -> Result<(), Fatal> {
-        // `drains_spool` is true while it is being emptied in steps, so that edits do not wait for that.
-        // The spool has small contents that wait to be placed. A checkpoint would write them to staging all at once.
+        // The spool has small contents that wait to be placed. A checkpoint would write them to staging all at once,
+        // and edits would wait. So it is emptied in steps first, and `drains_spool` is true meanwhile.
         if !self.wants_checkpoint() || self.drains_spool() {
             return Ok(());
         }
         // While a power outage is open, a user's change of a suspect file during a later stop of the daemon could count
-        // as damage, and be undone. So it is closed as soon as it is repaired. After a failure that would mean a try at
-        // every tick.
+        // as damage, and be undone. So it is closed as soon as it is repaired (`is_outage_settled`), ahead of the
+        // usual time. After a `failed` checkpoint it waits for that time, or there would be a try at every tick.
         let settled = self.lifecycle.outage.is_some()
             && !self.lifecycle.checkpoint.failed
             && self.is_outage_settled()?;
@@ -267,7 +268,7 @@ impl Engine {
         // only from the entries that are about to be dropped.
         self.save_changes()?;
         self.save_overwrites()?;
-        // So are the entries with the small old versions that the history has packed. A failure is only logged, since
+        // Those entries also have the small old versions that the history has packed. A failure is only logged, since
         // it costs just this node's copies of old versions.
         self.disk.history.sync_packs();
         // By the stamp, a later start notices a disk snapshot from before this checkpoint.

@@ -272,6 +272,8 @@ impl Engine {
                 let logged = self.states_at(span, state.file, name)?;
                 known += usize::from(logged.iter().any(|entry| entry.explains(seen)));
             }
+            // Only one row can stand for a directory. Matched with one that has a row, this one would be a leftover,
+            // and be removed.
             let is_free = self.row_of(state.file)?.is_none();
             let is_here = is_free
                 && self

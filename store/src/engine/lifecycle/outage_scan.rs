@@ -59,8 +59,9 @@ impl Engine {
         }
         let both = self.actual(row)?.known().zip(row.base.as_ref());
         let may_differ = both.is_none_or(|(actual, base)| actual != base.view);
-        // A difference may be damage, which must not be sent. If the log has deleted the file, comparing an equal row
-        // would already decide on its removal and end the suspicion of a directory, before the scan has seen all.
+        // A difference may be damage, which must not be sent. An equal row that the log has deleted (`is_logged`) waits
+        // for the sake of directories: comparing one ends its suspicion (`give_up_suspect`). `judge_after_outage` would
+        // then not note its inodes, and if the outage has moved it, it could pass for a user's new directory.
         let waits = may_differ || !self.is_logged(row)?;
         if waits {
             // The look has no deadline: `judge_after_outage` takes the row up.

@@ -89,7 +89,9 @@ impl OutageTimes {
             // same after a `chmod` to the mode that it had.
             Difference::ContentWithOldTime | Difference::Entry => is_touched,
             // A user's `chmod` or rename explains the change time, so nothing shows a save, and the bytes may be torn.
-            // Only a file that was made after the outage is certainly not.
+            // Only a file that was made after the outage is certainly not. Such a file also has a late change time, so
+            // `is_touched` adds only that the placing survived. That is a precaution: `is_born_later` already rules out
+            // the daemon's own files.
             Difference::ContentAndMetadata(born) => is_touched && self.is_born_later(born),
             // The bytes are sound and the change time is the file's own, so a time after the daemon's last step
             // suffices. If the journal has lost writes, that may still be the daemon's own step. The mistake then sends
@@ -127,7 +129,8 @@ impl OutageTimes {
         self.is_ordered && !self.has_rebooted() && born > self.last_write
     }
 
-    /// Whether a file was made, or written, when the outage was over. It is a user's even if a version has the same time.
+    /// Whether a file was made, or written, when the outage was over. It is a user's even if a version has the same
+    /// time.
     pub(super) fn is_written_since(self, stat: &Stat) -> bool {
         // The reboot comes before the detection, so it also covers what a user did before the daemon started. After a
         // mere remount there is only the detection.

@@ -1,8 +1,8 @@
 //! The start of an engine: recovers what the last run did, and finds what changed meanwhile.
 //!
 //! The index is as of the last checkpoint. The journal brings the rows up to the moment of the stop, and a kill does
-//! not damage it. Before an entry of the folder is placed, moved or changed, the journal gets an *intent*: the row as it
-//! will be. If it ends with one, the inode in the folder tells whether that change was made.
+//! not damage it. Before an entry of the folder is placed, moved or changed, the journal gets an *intent*: the row as
+//! it will be. If it ends with one, the inode in the folder tells whether that change was made.
 //!
 //! Disk and log are not compared before the log is applied up to the opening entry of this run. Then each proposal of
 //! the former run is either committed or never will be.
@@ -79,10 +79,11 @@ impl Engine {
             journal.remove_older(&state.dir()?)?;
             state.dir()?.sync()?;
         }
-        // A new node takes the mode of the folder itself from the others. A folder that was this node's before, founds
-        // the cluster, or is merged with it, has the mode that its admin gave it. Taking over a stricter mode could
-        // lock its users out. A founder always has the policy `Merge`. A folder that has only the mark of a former
-        // member counts as new: it may be a copy of another host's.
+        // A new node takes the mode of the folder itself from the others, if that is stricter. Otherwise users could
+        // read files here that they cannot reach on the other hosts. A folder that was this node's before, founds the
+        // cluster, or is merged with it, has the mode that its admin gave it. A stricter one could lock its users out.
+        // A founder always has the policy `Merge`. A folder that has only the mark of a former member counts as new: it
+        // may be a copy of another host's.
         let is_new = standing == Standing::First
             && !owner.former
             && options.existing_files != ExistingFilesPolicy::Merge;

@@ -67,7 +67,8 @@ struct Unwalked {
 #[derive(Debug)]
 struct Search {
     directory: RelPath,
-    /// Whether this host is still its writer. Afterwards the examples stay as they are, since they are what was dropped.
+    /// Whether this host is still its writer. Afterwards no example is removed, since they are what was dropped. Only a
+    /// walk that is under way may still add some.
     is_writer: bool,
     examples: Examples,
     unwalked: Vec<Unwalked>,
@@ -107,6 +108,8 @@ impl Search {
     }
 
     fn note(&mut self, path: &RelPath, view: &mut impl AttributeView) -> Result<(), Fatal> {
+        // An unknown path gives no name to note. The walk does not return to it, and still counts as complete. Its
+        // attributes are found only when the engine or a later walk reads them.
         if let Look::Known(names) = view.look_at(path)? {
             for name in &names {
                 self.examples.insert(name, path);
@@ -216,6 +219,7 @@ impl LocalAttributes {
     }
 
     fn search_above(&mut self, path: &RelPath) -> Option<&mut Search> {
+        // A former writer takes no notes: the files are another host's now, and say nothing about what was dropped.
         self.0.values_mut().find(|search| search.is_writer && path.is_within(&search.directory))
     }
 
@@ -247,6 +251,7 @@ impl LocalAttributes {
             Some(search) if search.unwalked.len() < MOVED_MAX => {
                 search.unwalked.push(Unwalked { path: path.clone(), after: None });
             }
+            // This bounds the queue. A walk of the whole service covers all that was in it.
             Some(search) => search.walk_all(),
             None => {}
         }

@@ -19,7 +19,8 @@ use crate::lost_turns::{KeptFile, LostEntry, empty_file, kept_name};
 
 /// A file that was written so shortly before the last change of the directory is kept, even if it looks like the
 /// cluster's version. After queued writes or a power outage its times prove nothing, and the history drops the versions
-/// of busy files first.
+/// of busy files first. An older file is trusted to be the log's version, and the export needs the cluster's
+/// copy of it.
 const BUSY_SECS: i64 = 24 * 3_600;
 
 /// What the engine knows of an entry on the disk.
@@ -101,13 +102,15 @@ impl DirectoryListing {
 
     /// Keeps the changed and the busy files in `record`, and returns all entries.
     pub(super) fn keep_files(self, folder: &Folder, record: &Dir) -> Vec<LostEntry> {
+        // Counted from the present time, no file would be busy on a host that was down for more than a day.
         let busy_since = self.changed.secs.saturating_sub(BUSY_SECS);
         let mut entries = Vec::new();
         for (position, ListedEntry { mut entry, file }) in self.entries.into_iter().enumerate() {
-            // A file without a body differs from the log's version, so this is its only copy. A busy one is kept
-            // although it has a body, for the reasons at `BUSY_SECS`. Its modification time counts, since the change
-            // time also moves without a write, as by a `chmod`.
+            // Only a regular file with bytes needs keeping. The entry says all about any other.
             if let Some(stat) = file
+                // A file without a body is not known to be the log's version, so this may be its only copy. A busy one
+                // is kept although it has a body, for the reasons at `BUSY_SECS`. Its modification time counts, since
+                // the change time also moves without a write, as by a `chmod`.
                 && (entry.body.is_none() || stat.mtime.secs >= busy_since)
                 // `split` fails only for the top of the folder, which is no file. If the directory cannot be opened,
                 // the entry stays in the list without a kept file.

@@ -193,7 +193,8 @@ impl Engine {
     }
 
     /// What has to happen to a row next: its local change, or else the placing of its file. A local change comes first,
-    /// since placing waits for it.
+    /// since placing waits for it. With no placing due either, the row stands for itself: it may wait in quarantine,
+    /// and its file has no reason to wait that the chain could follow.
     fn work_of(&self, row: LocalId) -> Result<PendingItem, Fatal> {
         Ok(match self.file_of(row)? {
             Some(file)

@@ -91,7 +91,8 @@ impl Engine {
         if let Some(heir) = self.heir_coming_in(id)? {
             return Ok(Some(WaitReason::BehindLargeFile(heir)));
         }
-        // A link that is changed again and again, each time to new large files, must be placed at some time.
+        // A link that is changed again and again, each time to new large files, must be placed at some time. This
+        // comes after the strict order, which has no time limit, so an overdue link does not break that.
         if self.is_link_overdue(id) {
             return Ok(None);
         }

@@ -152,6 +152,8 @@ impl Engine {
     /// The large file whose offer began before a row was queued, and so recently that the row still waits for it.
     pub(in crate::engine) fn large_file_before(&self, id: LocalId) -> Option<LocalId> {
         let mut recent = self.order.going_out.recent(self.clock.now_ms);
+        // A service `follows` only its own files: a takeover would lose what it had kept back for others. A file that
+        // began after the row was queued is not overtaken by it, so waiting for that would only delay the row.
         let (first, began_ms) = recent.find(|(file, _)| self.order.services.follows(id, *file))?;
         (began_ms <= self.pending.queued_ms(id)?).then_some(first)
     }
@@ -215,7 +217,9 @@ impl Engine {
     }
 
     fn last_edit_for(&self, id: LocalId) -> Option<(LocalId, u64)> {
-        // The scope is the row's zone, or the whole folder while a directory above its service has a change queued.
+        // The scope is the row's zone, so that a service does not wait for edits elsewhere. It is the whole folder
+        // while a directory above the service has a change queued. That change may make the service's files private,
+        // so they give up their lead and keep the order of the folder.
         self.order.last_edit.get(&self.order.services.scope(id)).copied()
     }
 
@@ -279,6 +283,7 @@ impl Engine {
             (None, Some((_, edit_ms))) if self.seen_stat(id)?.is_none() => queued_ms.max(edit_ms),
             (None, _) => queued_ms,
         };
+        // A service `follows` only its own files: a takeover would lose what it had kept back for others.
         let earlier = lane.up_to(turn).filter(|other| self.order.services.follows(id, *other));
         // A large file waits only for those of a lower rank, or two with the same turn would wait for each other. A row
         // without a rank is no large file, so no such ring can form.
@@ -309,6 +314,8 @@ impl Engine {
         let Some(own) = self.rank(id) else { return 0 };
         let later =
             self.pending.queued_with_majority().filter(|other| self.rank(*other) > Some(own));
+        // Each service has slots of its own, so files elsewhere take none from it and must not end its wait. A row that
+        // follows the whole folder counts the files of services too, which only ends its wait sooner.
         later.filter(|other| self.order.services.follows(id, *other)).count()
     }
 

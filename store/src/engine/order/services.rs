@@ -106,9 +106,9 @@ impl ServiceWork {
 impl Engine {
     /// Takes up the services that the rules and the records name now.
     pub(in crate::engine) fn follow_services(&mut self) {
-        // A directory with one writer counts as a service only if that writer goes with a lock, or the log has a record
-        // of a service there. Any other has no takeover to hurry for, and as a zone it would lose its order with the
-        // rest of the folder.
+        // A directory with one writer counts only if it is a service. Any other has no takeover to hurry for, and as a
+        // zone it would lose its order with the rest of the folder. Neither sign of a service suffices alone: the log
+        // has no records of services before level 10, and a rule that an admin has set names no lock.
         let services = self.index.rules().writers().filter(|(directory, writer)| {
             writer.lock.is_some() || self.index.services().at(directory).is_some()
         });
@@ -142,8 +142,8 @@ impl Engine {
     /// The notices for services whose changed files this host copies whole only because they keep the defaults of an
     /// older version: a program here may rely on whole files, until the admin says otherwise.
     pub(in crate::engine) fn reader_notices(&self) -> impl Iterator<Item = String> {
-        // The advice is only given where it would help: the log's level allows it, and the service's files travel as
-        // patches, their changed blocks.
+        // The advice is only given where it would help. Below `UPKEEP`, a service keeps the older defaults even without
+        // the rule. And without patches, there are no changed blocks to write.
         let can_be_ended = |directory: &RelPath| {
             self.index.level() >= Level::UPKEEP
                 && self.index.rules().has_patches(directory, self.index.level())

@@ -67,6 +67,7 @@ impl Engine {
     /// Why a deletion waits: something large is on its way to the name of the deleted row, or of a deleted directory
     /// above it. The other hosts keep the old files until then.
     fn wait_for_heir_of_deleted(&mut self, id: LocalId) -> Result<Option<Blocker>, Fatal> {
+        // This saves the search while no large file is on its way out.
         if !self.order.going_out.has_files() {
             return Ok(None);
         }
@@ -91,6 +92,8 @@ impl Engine {
         }
         let going_out = &mut self.order.going_out;
         let pending = &self.pending;
+        // Beyond the usual time limit, only a file that `is_offered` keeps the name filled. One that rests between two
+        // offers is listed too, but no transfer would end the wait for it.
         Ok(going_out.holds_name(heir, now_ms, |file| pending.is_offered(file)))
     }
 

@@ -110,13 +110,15 @@ impl ChangingFiles {
         {
             file.newest = stat;
             file.changed_ms = now_ms;
+            // Only the first change ends an offer. Counting the others would make one save of many writes "changing".
             if std::mem::take(&mut file.is_offered) {
                 file.interruptions = file.interruptions.saturating_add(1);
                 file.has_failed = true;
             }
         }
         // A program still has it open for writing, and the watcher has already waited as long as is allowed. The
-        // watcher never gives this hint for a file of which only complete versions are allowed.
+        // watcher never gives this hint for a file of which only complete versions are allowed. No rest is needed
+        // here, since the watcher spaces its reports of an open file by that same time.
         if hint.has(Hint::HOT) {
             return ReadPlan::Read(Reading::SnapshotAsItIs);
         }
@@ -139,6 +141,7 @@ impl ChangingFiles {
         let until_ms = file.snapshot_ms.map_or(0, |last_ms| {
             // Only the first attempt after the deadline skips its rest. If that fails too, the next ones are spaced.
             let is_due = is_hurried || (is_overdue && last_ms < due_ms);
+            // The upper limit keeps a huge file, or one that travelled for long, from resting beyond the patience.
             if is_due { 0 } else { last_ms + rest_ms.clamp(REST_MS_MIN, PATIENCE_MS) }
         });
         // An overdue file is copied even if it has become quiet. The copy is then whole, and no later write can end its
@@ -191,6 +194,7 @@ impl ChangingFiles {
             travel_ms: 0,
         });
         file.is_offered = true;
+        // Only copies are spaced. A read in place must not delay the first snapshot.
         if reading != Reading::InPlace {
             file.snapshot_ms = Some(now_ms);
         }

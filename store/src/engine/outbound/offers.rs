@@ -72,10 +72,11 @@ impl Engine {
     ) -> Result<Option<Ticket>, Fatal> {
         let Some(seen) = &row.seen else { return Ok(None) };
         if let Some(offer) = self.pending.offer(id) {
-            // An offer of the unchanged file goes on; that of a changed one would bring outdated bytes. `holders` is
-            // set once the offer has had its majority. The caller then asks because that is of no use: the members have
-            // changed, or the majority has another content. The worker may report nothing more, so a new offer is
-            // necessary.
+            // An offer of the unchanged file goes on; that of a changed one would bring outdated bytes. The change time
+            // counts too, since a program may have written and set the modification time back.
+            // `holders` is set once the offer has had its majority. The caller then asks because that is of no use: the
+            // members have changed, or the majority has another content. The worker may report nothing more, so a new
+            // offer is necessary.
             if offer.stat.same_to_ctime(&seen.stat) && offer.holders.is_none() {
                 return Ok(None);
             }
@@ -142,6 +143,8 @@ impl Engine {
         if !is_ahead && self.contents.snapshots.get(id).is_none() {
             self.contents.changing.forget(id);
         }
+        // The change time is left out here, so that a mere rename or `chmod` does not end the offer. That is safe: a
+        // proposal uses a majority only if it holds the row's content. The second test includes `same_inode`.
         let is_the_same =
             self.pending.offer(id).zip(row.seen.as_ref()).is_some_and(|(offer, seen)| {
                 seen.stat.same_inode(&offer.stat) && seen.stat.same_content_hint(&offer.stat)

@@ -285,7 +285,9 @@ impl Engine {
                 Drafted::Blocked(blocker)
             } else if !is_urgent && self.waits_for_commits(id, |row| draft.is_done(row))? {
                 // No entry may have a database that names a missing file. So a database waits for new files, and a
-                // deletion waits for the databases.
+                // deletion waits for the databases. An urgent row is exempt: the database may be waiting for the large
+                // file that needs this row, and none of the three would ever go. `is_large` would exempt too much,
+                // since a database may be on offer itself.
                 Drafted::Blocked(Blocker::Commits)
             } else if let Some(link) = self.link_to_deleted_row(id)? {
                 // This row deletes what a symlink still leads to in the log, while the link's own change waits. The

@@ -60,6 +60,7 @@ impl Engine {
                 // `offer_to` has then asked for another look, so the caller need not.
                 if self.offer_to(id, row, reading, peers, quorum)?.is_some() {
                     self.contents.changing.offered(id, stat, reading, now_ms);
+                    // A reading in place makes no copy, so a change of the file has to end its offer.
                     if reading != Reading::InPlace {
                         // A flush that begins later cannot be satisfied by this copy.
                         let last_flush = self.clients.barriers.flushes.last_question();
@@ -138,9 +139,9 @@ impl Engine {
         let Part { content, size, holders } = part;
         let Some(snapshot) = self.contents.snapshots.get(id) else { return Ok(()) };
         // The copy is proposed with the permissions of the row. If the file had others when it was copied, the bytes
-        // could reach the wrong readers. This is checked once: the worker reports again for each further holder.
-        // `is_held` says that it has passed. `fits_stat` compares mode and owner, and `has_attributes_of_row` the
-        // access list.
+        // could reach the wrong readers. `fits_stat` compares mode and owner, and `has_attributes_of_row` the access
+        // list. The worker reports the same copy again for each further holder; `is_held` only saves repeating a test
+        // that it has passed.
         let may_propose = snapshot.is_held()
             || (snapshot.fits_stat(&stat) && self.has_attributes_of_row(row, &stat));
         // If it may not, the offer ends without an alarm, and the file is looked at and copied again.
@@ -161,7 +162,10 @@ impl Engine {
     /// file rarely, so they are read again if the file has changed since its last report.
     fn has_attributes_of_row(&mut self, row: &Placed, stat: &Stat) -> bool {
         row.seen.as_ref().is_some_and(|seen| {
+            // A change of attributes raises the change time, so a report that is as new as the copy has missed none.
+            // If a later report has other attributes than the offer had, `follow_snapshot` gives the copy up.
             stat.ctime <= seen.stat.ctime
+                // After a failed read the access list is unknown, and the row's might give private bytes new readers.
                 || self
                     .read_attributes(row.parent, &row.name, stat, Some(seen))
                     .is_ok_and(|read| seen.has(&read.attached))
@@ -195,7 +199,9 @@ impl Engine {
             if self.end_snapshot(id, &mut row)? {
                 self.settle(id)?;
             } else if row.content().is_some() {
-                // The row has the file as it is, so the file no longer counts as changing.
+                // The row has the file as it is, so its next version needs no snapshot. A row without content is still
+                // to be read. Forgetting its failed attempts would restart the time after which it is copied as it is,
+                // and a file that never holds still would not be sent.
                 self.contents.changing.forget(id);
             }
         }

@@ -112,6 +112,7 @@ impl OfferedSnapshot {
 impl Snapshots {
     /// The offer of a snapshot begins.
     pub(super) fn begin(&mut self, id: LocalId, row: &Placed, last_flush: u64) {
+        // Only the place and `seen` are compared later, so the base need not be kept.
         let offered = Placed { base: None, ..row.clone() };
         self.ended.remove(&id);
         self.all.insert(

@@ -119,10 +119,12 @@ impl Transfers {
         self.missing.remove(&content);
     }
 
-    /// The contents that no reachable node has, or for which no node is reachable. All members are asked for these, and
-    /// a file whose content none has is given up. Failures of this node's own disk are left out, since they say nothing
-    /// about whether the content is lost. The order is sorted, so that it does not depend on the hash map.
+    /// The contents that may be lost. A scrub reports the files that wait for them, and all members are asked for them.
+    /// Failures of this node's own disk are left out, since they say nothing about whether the content is lost. The
+    /// order is sorted, so that it does not depend on the hash map.
     pub(in crate::engine) fn missing(&self) -> impl Iterator<Item = ContentId> {
+        // Without `NobodyReachable`, a scrub would not name the files that wait for a host that is down. It cannot get
+        // a file given up by itself: that needs the answer of every member that it lacks the content.
         let is_missing =
             |why| matches!(why, FetchFailure::NobodyHasIt | FetchFailure::NobodyReachable);
         let missing: BTreeSet<_> = self
@@ -205,8 +207,7 @@ pub(in crate::engine) fn large_content(body: &Body) -> Option<ContentId> {
 /// With this hint, a receiver may write the new bytes into its *spare*: the file of the version before that one, which
 /// it has kept. A reader from that time may still hold pages of the spare. So the hint is only given if all three
 /// versions have the same permissions, or private bytes could reach that reader. The sender checks this because a
-/// receiver may not have learnt of new permissions yet. If the list of old versions has no row for the oldest of the
-/// three, its permissions are not checked.
+/// receiver may not have learnt of new permissions yet.
 pub(in crate::engine) fn basis_of(
     index: &IndexDb,
     row: &Placed,
@@ -215,6 +216,8 @@ pub(in crate::engine) fn basis_of(
     let before = index.newest_history(&HistoryFilter::File(base.id), 1)?.pop();
     let both = before.zip(index.record(base.id)?);
     let has_same_rights = base.view.attributes.has_rights_of(&seen.attributes())
+        // A file that has had only one version has no row in the list of old versions, and its first edit would
+        // otherwise get no hint. If the row is missing for another reason, the oldest permissions go unchecked.
         && both.is_none_or(|(before, now)| now.attributes.has_rights_of(&before.attributes));
     Ok(if has_same_rights { large_content(&base.view.body) } else { None })
 }

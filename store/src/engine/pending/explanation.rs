@@ -116,7 +116,8 @@ pub(in crate::engine) trait Circumstances {
     fn is_decided(&self, hold: u32) -> bool;
     /// Whether a held row is an overwrite.
     fn is_overwrite(&self, id: LocalId) -> bool;
-    /// Whether a held row would ignore many files.
+    /// Whether a row is held because its change would make many files ignored. This tests the kind of its hold, not its
+    /// name: the row may be a renamed directory.
     fn is_ignore_file(&self, id: LocalId) -> bool;
     fn obstacle(&self, id: LocalId) -> Option<Obstacle>;
     fn outgoing(&self, id: LocalId) -> TransferState;
@@ -152,7 +153,8 @@ impl Explanation {
                 Self { health: HealthRule::Patient, ..why }
             }
             // The three kinds of holds differ in what approving does. The last message, about deleting the file on all
-            // hosts, would mislead for the other two.
+            // hosts, would mislead for the other two. Those exclude each other, since a row has only one hold, so their
+            // order does not matter.
             Wait::Held(number) if facts.is_ignore_file(id) => {
                 Self::of_rules(facts.name_of_hold(number))
             }

@@ -138,8 +138,8 @@ impl Blocker {
     /// start another draft for such a row.
     ///
     /// `Content` ends with the worker's report, and `HeldDeletion` with the decision. Polling for these would wake the
-    /// engine for hours or days. Any other blocker may end by time alone, and its row would never be sent without a
-    /// timer.
+    /// engine for hours or days. All other blockers are polled. Some end by time alone, such as `RateLimit` and
+    /// `Repeats`, and without a timer their rows would wait for an unrelated event.
     pub(super) fn ends_by_event(self) -> bool {
         matches!(self, Self::Content | Self::HeldDeletion)
     }

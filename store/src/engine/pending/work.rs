@@ -183,6 +183,8 @@ impl Work {
             _ if self.offer.is_some() => Wait::Offered,
             // A look or an offer is a new attempt, so a refusal counts only without them.
             (Stage::Refused, ..) => Wait::Refused,
+            // The quarantine must come last, since `Pending::is_unsettled` takes it to mean that nothing else is
+            // pending. Otherwise a row there would count as settled while its edit is still to be read or sent.
             (Stage::Idle, ..) => Wait::Quarantined(self.quarantine?.1),
         })
     }

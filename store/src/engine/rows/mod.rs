@@ -42,7 +42,8 @@ pub(super) struct Rows {
 pub(super) struct RowChange {
     /// The row before.
     pub(super) former: Option<Placed>,
-    /// Whether its former name still led to the row.
+    /// Whether its former name still led to the row. If not, the left-out paths below that name are another
+    /// directory's, and must not move with this row.
     pub(super) had_name: bool,
     /// Another row, whose name this one took. That row stays without a name, since its file may turn up elsewhere.
     pub(super) deprived: Option<LocalId>,

@@ -199,7 +199,8 @@ impl Engine {
             CheckPhase::Confirming => {
                 for (path, before) in std::mem::take(&mut check.suspects) {
                     match self.compare_path(&path)? {
-                        // Nothing has moved, and all earlier events are in: the daemon has missed this difference.
+                        // Nothing has moved, and all earlier events are in: the daemon has missed this difference. One
+                        // that has changed since may have an event after the barrier, and would be a false report.
                         Compared::Differs(now)
                             if now == before && !self.may_change_silently(&path, &now, flushed) =>
                         {
@@ -256,7 +257,10 @@ impl Engine {
         // The watcher checks only the hard links that it knows of. A link without a row would never be found, so it is
         // not excused.
         let is_known_link = stat.nlink > 1 && mismatch.row.is_some();
-        is_known_link || flushed.open.contains(path) || is_open()
+        is_known_link
+            // It was open when the watcher answered. Even if it is closed by now, that event is still to come.
+            || flushed.open.contains(path)
+            || is_open()
     }
 
     /// Asks the watcher to examine a path, and queues the work that its row and its record call for.
@@ -288,7 +292,8 @@ impl Engine {
     fn report_repairs(&mut self, check: &mut FolderCheck, until_ms: u64) -> Result<(), Fatal> {
         for (path, before) in std::mem::take(&mut check.suspects) {
             let compared = self.compare_path(&path)?;
-            // The repair is still being sent or placed.
+            // The repair is still being sent or placed. With `Differs`, no work is pending, so waiting would not help.
+            // Without the time limit, a file that stays open or stuck would keep `fsck` from ending.
             if compared == Compared::Changing && self.clock.now_ms < until_ms {
                 check.suspects.push((path, before));
                 continue;

@@ -219,9 +219,11 @@ impl Engine {
         }
         let risk = risk.max(self.scrubs.doubts.risk(id));
         let may_be_written = risk == Some(WriteRisk::Writer);
-        // Exactly the known rotten bytes are no edit, even after a writer. But that a file is still unreadable says
-        // nothing about its other bytes, which the writer may have changed.
+        // Exactly the known rotten bytes are no edit, even after a writer. That holds only while the row has the
+        // content that rotted (`expected`). If the file was edited since, a program may have written those bytes back,
+        // and a repair would undo that.
         if self.scrubs.known.sound_content(&seen.stat, found) == Some(expected)
+            // That a file is still unreadable says nothing about its other bytes, which the writer may have changed.
             && !(may_be_written && found == UNREADABLE)
         {
             self.confirm_rot(id, row, found)?;
@@ -351,8 +353,10 @@ impl Engine {
             return Ok(RotVerdict::Later);
         }
         // The only risk left is a write through another name. That raises no event if the name is outside the folder.
+        // Bytes that were confirmed as rot in this inode, as under another of its names, do not count as such a write.
+        // Sending them would replace the sound version on all nodes.
         let is_known = self.scrubs.known.sound_content(&now, suspect.found).is_some();
-        // Such a write is excluded if the bytes are exactly those of known rot, or if all names are watched.
+        // With any other bytes, such a write is excluded only if all names are watched.
         let is_rot = risk.is_none() || is_known || self.has_all_names(&now, suspect.expected)?;
         Ok(if is_rot { RotVerdict::Rot } else { RotVerdict::Edit })
     }

@@ -153,7 +153,8 @@ impl Engine {
             return Ok(());
         }
         let Found::Present(now) = now else { return Ok(()) };
-        // Another inode is another file, which cannot be assumed to have the log's content.
+        // The row gets the log's content below without a read. A directory or link has no such content, and another
+        // inode is another file, which may have any bytes.
         if now.kind != Kind::File || !seen.stat.same_inode(&now) {
             return Ok(());
         }

@@ -183,8 +183,8 @@ struct FormerRules {
 /// What a change of the rules can do to the files below a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RuleChange {
-    /// Lines were only appended, and none with `!`. Pending work for the newly ignored files ends, and no walk is
-    /// needed.
+    /// Lines were only appended, and none with `!`, which could release a file. Pending work for the newly ignored
+    /// files ends. No walk is needed, since no file that was passed over has to be found.
     Adds,
     /// Any other change, so some files may not be ignored any more. Besides what `Adds` does, everything below is
     /// compared and walked.
@@ -229,7 +229,8 @@ impl IgnoreRules {
         self.is_unsent = true;
     }
 
-    /// Whether rules are in force whose content is not here yet. Until it is, everything below them counts as ignored.
+    /// Whether rules are in force whose content is not here yet. Until it is, everything below them counts as ignored,
+    /// since any file there may be a secret that they cover.
     fn has_unknown(&self) -> bool {
         self.files.values().any(|file| file.rules.text().is_none())
     }
@@ -239,7 +240,8 @@ impl IgnoreRules {
         self.files.values().any(|file| file.rules.is_undecodable())
     }
 
-    /// Whether the folder must still be walked, because files were passed over while rules were not known.
+    /// Whether the folder must still be walked, because files were passed over while rules were not known. An
+    /// adoption waits for that walk, or an outdated file that it finds would be sent as an edit.
     pub(in crate::engine) fn is_walk_owed(&self) -> bool {
         self.walk != Walk::Done
     }

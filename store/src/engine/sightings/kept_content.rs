@@ -40,8 +40,8 @@ pub(super) struct KeptContent {
 }
 
 impl Engine {
-    /// Gives a file that was just seen the content of its inode, if its events exclude a write. `occupant` is the row at
-    /// its name.
+    /// Gives a file that was just seen the content of its inode, if its events exclude a write. `occupant` is the row
+    /// at its name.
     pub(super) fn keep_content(
         &mut self,
         found: &mut ObservedEntry,
@@ -143,9 +143,10 @@ impl Engine {
         if may_be_outdated {
             return Ok(None);
         }
-        // A new name in the folder has its own events, which may have been of a write. Unless that name is in the log
-        // and shows no sign of one, the rest of `content_to_keep` decides, which notes a risk for a linked file.
+        // Another name in the folder has its own events, which may have been of a write. In the three cases below, the
+        // rest of `content_to_keep` decides. It can keep the hash too, but notes a risk, so that the file is read.
         if let Some((other, row)) = self.other_row_with(now, Some(*id))?
+            // That name is not in the log, so it is probably the new link itself, and no backup outside the folder.
             && (row.base.is_none()
                 // It was written through that name, or is still to be read there. This name would miss the edit.
                 || row.content() != Some(content)

@@ -45,8 +45,9 @@ impl Engine {
             return self.saw_ignored(&path);
         }
         let is_retry = self.sightings.left_out.waits_for_attributes(&path);
-        // An earlier look was dropped because the attributes could not be read, and its events with it. They may have
-        // been of a write or of changed attributes.
+        // An earlier look was dropped because the attributes could not be read, and its events with it. `ATTRIBUTES`
+        // has them read even if the `stat` is unchanged. `INCOMPLETE` says that a write may have been among the events.
+        // Without it, the new change time could pass for a mere `chmod`, and the row would keep its old content.
         let hint = if is_retry { hint.with(Hint::ATTRIBUTES).with(Hint::INCOMPLETE) } else { hint };
         if let observation::Seen::Directory(_) = seen
             && let Some(LeftOut::Unreadable(_)) = self.sightings.left_out.get(&path)
@@ -236,12 +237,15 @@ impl Engine {
                 self.forget_if_absent(parent, &name, path)?;
             }
             // A single deletion may be the first half of `rm current; ln -s NEW current`. The name must not be missing
-            // on the other hosts in between. `LONE` says that no other deletion came shortly before it.
-            // `awaits_successor` picks the files whose successor may be slow to arrive, such as symlinks and large
-            // files, and deletes them only after a short wait. Returning keeps `gone_at` from deleting them at once.
-            // It also skips the three notes below. So the file may be read again under another name, and after a power
-            // outage only the change time of its directory can show that a user deleted it.
-            if hint.has(Hint::LONE) && self.awaits_successor(parent, &name)? {
+            // on the other hosts in between. The watcher reports a `LONE` deletion almost at once. Any other has
+            // already waited there for a new file at its name, and needs no second wait.
+            if hint.has(Hint::LONE)
+                // This makes up for that wait if the successor may be slow to arrive, as for a symlink or a large file.
+                && self.awaits_successor(parent, &name)?
+            {
+                // `gone_at` would delete it at once. The three notes below are skipped too. So the file may be read
+                // again under another name, and after a power outage only the change time of its directory can show
+                // that a user deleted it.
                 return Ok(());
             }
             // After a power outage, a missing file is restored, unless an event shows that a user deleted it.

@@ -341,6 +341,7 @@ impl Engine {
 
     /// Whether a large file is to be hashed without being offered, because no other node may need its bytes.
     fn needs_only_hash(&mut self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
+        // `HOT` means that the watcher has reported the file while a program still had it open for writing.
         let is_closed = self.sighted(row).is_some_and(|hint| !hint.has(Hint::HOT));
         // On a host that joins with files, it may be a copy of a version that the cluster has.
         if self.may_be_known(id, row)? {

@@ -137,6 +137,7 @@ impl Engine {
         for other in unsent {
             // A successor waits for this database, so waiting for it would be a cycle. A queued one is taken along, and
             // one that the database cannot name is not needed. Only a needed one that is not ready yet is awaited.
+            // Only a database takes successors along, so no other row may skip one.
             if is_database
                 && self.goes_with_databases(*other)?
                 && (self.pending.is_queued(*other) || !self.may_name(id, *other))
@@ -337,7 +338,8 @@ impl Engine {
     /// Whether the version of a row in the last draft has all that was written before a round began.
     fn is_read_after(&self, id: LocalId, round: u64) -> bool {
         let order = &self.writers.order;
-        // A copy is as old as its beginning. Any other file is drafted as it was last reported.
+        // A copy is as old as its beginning. Any other file is drafted as it was last reported. The entry in `copies`
+        // outlives the copy: without `has_copy`, a database that was read at rest later would seem as old as that copy.
         match order.copies.get(&id).filter(|_| self.has_copy(id)) {
             Some(rounds_before) => round < *rounds_before,
             None => order.rounds.get(&round).is_some_and(|round| round.precedes_draft),

@@ -188,12 +188,13 @@ impl Engine {
         let Some(row) = self.row(id)?.filter(is_file) else { return Ok(()) };
         // A file is needed only if the log lacks it at this path. That includes a renamed one, since an upload may have
         // been sent under a temporary name. A mere edit is not, since a standby has a file at that path, and only that
-        // is promised. And databases do not wait for each other.
+        // is promised.
         let place = self.place_of(&row)?;
         // A successor is needed although the log has its path, because the log's bytes there are those of the deleted
         // file.
         let is_new = row.base.is_none_or(|base| base.view.place != place)
             || self.writers.reused.is_successor(id);
+        // A copy needs no other database: two databases that waited for each other would never be sent.
         if is_new && !self.databases.has(id) {
             self.writers.needed.at(path).for_each(|needs| _ = needs.files.insert(id));
         }

@@ -163,7 +163,8 @@ impl Engine {
         }
         self.writers.reused.successors.insert(id);
         // A proposal in flight has the former file, so its commit must not count for the successor. And one that goes
-        // with the databases must not slip into a draft whose order is decided already.
+        // with the databases must not slip into a draft whose order is decided already. It could replace a file that
+        // the log's version of a database still names.
         if self.pending.is_in_flight(id) || self.goes_with_databases(id)? {
             self.writers.reused.undrafted.insert(id);
         }
@@ -187,14 +188,17 @@ impl Engine {
         let mut services = self.index.rules().writers().filter(|(_, writer)| writer.lock.is_some());
         // Without a base, the log has no former file that a database could name.
         Ok(row.base.is_some()
-            // The entries of a directory would have to wait with it.
+            // The entries of a directory would have to wait with it. A symlink waits for the large files that it leads
+            // to. A database takes its successors along without that wait, so the link could arrive before its target.
             && row.seen.is_some_and(|seen| seen.stat.kind == Kind::File)
             // Outside a service, other hosts may be serving the file.
             && services.any(|(directory, _)| path.is_within(&directory))
-            // A database waits for other files, so those must not depend on this one. They would if it filled the
-            // outbox, if it held their ignore rules, or through the order within a git repository.
+            // A database waits for other files. If waiting successors filled the outbox, those could not be sent.
             && self.has_room_to_wait(id)
+            // Those files may also depend on an ignore file for their rules, which would be a cycle.
             && !is_ignore_file(&row.name)
+            // A git repository has an order of its own: a change in it waits for its earlier large files, or a ref
+            // could arrive before its object. A successor that goes with a database would skip that wait.
             && self.repository_of_row(id)?.is_none())
     }
 }

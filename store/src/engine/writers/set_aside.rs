@@ -97,7 +97,8 @@ pub(in crate::engine) fn keep(
             // A part of a file must not pass for the whole.
             copied.inspect_err(|_| drop(to.unlink(kept)))
         }
-        // A symlink is made anew only if the kernel has refused the link. Any other error leaves it not kept.
+        // The kernel may refuse a link to another user's symlink too, so it is made anew. Unlike a file, it gets no
+        // second try after `Other`: the caller gets that error, and the symlink does not count as kept.
         Err(FolderError::Blocked { .. }) if stat.kind == Kind::Symlink => {
             to.symlink(kept, &from.read_link(name)?.1)
         }
@@ -235,6 +236,8 @@ impl Engine {
         let side_files = self.side_files_of(&from, &row.name);
         for side in side_files.iter().filter(|side| !side.as_bytes().ends_with(b"-shm")) {
             match keep(&from, side, &to, side) {
+                // A side file that is not there has nothing to keep. After any other error, the database would count as
+                // kept without its latest commits.
                 Err(FolderError::Absent(_)) => {}
                 other => other?,
             }
@@ -342,7 +345,7 @@ impl Engine {
             prune(&set, &chain)?;
             // The set goes if it has no file left, and no other line is a problem by itself. Otherwise discarding the
             // changes of one service would delete the kept files of another directory, or end an alarm that the admin
-            // has not dealt with.
+            // has not dealt with. After a failed look the set stays, since it may still have files.
             if !set.look(&made(FILES)).may_exist() && others.iter().all(needs_files) {
                 remove_tree(sets, name, DEPTH_MAX)?;
             }

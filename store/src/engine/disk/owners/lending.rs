@@ -74,8 +74,9 @@ impl Owners {
             return Ok(None);
         }
         if self.accounts.other_holder(kind, &who, held)?.is_none() {
-            // No other account has the number, so there is no sign of a rename. If one has it, it may be the same
-            // person, even if the name `who` exists under another number.
+            // The number is root's, is that of `who`, or is free, so there is no sign of a rename. Keeping a free one
+            // would withhold the file from `who` if that account has another number now. But another account with the
+            // number may be the same person, even if the name `who` exists under another number.
             return Ok(None);
         }
         if self.stand_ins.may_take_back(kind, account, held) {

@@ -184,9 +184,9 @@ impl Engine {
             stand_ins.end_loan(kind, account, change.to);
         } else if is_wrong || stand_ins.lacks_loans() {
             // The files are about to get the number although their account is missing. Or they may have got it that way
-            // from a version that did not note its loans.
-            // In any other case the number may have been the account's own, and a note would let a rename cost it its
-            // files.
+            // from a version that did not note its loans. Without the note, an account that gets the number later would
+            // keep the files. In any other case the number may have been the account's own, and a note would let a
+            // rename cost it its files.
             self.disk.owners.lend(kind, account, change.to);
         }
         let stand_ins = &mut self.disk.owners.stand_ins;

@@ -250,12 +250,14 @@ impl StandIns {
                     // Without an answer, the entry was read as a placeholder, which keeps the list from being sent.
                     let Ok(alias) = accounts.principal(kind, number) else { continue };
                     // `alias` is what the number reads as now. If `source` has an entry for that account with the same
-                    // rights, the entry on the disk is that account's own, and keeps its name.
+                    // rights, the entry on the disk is that account's own. Renaming it would take that account's rights
+                    // away. With other rights it is the entry of `who`, and would give the rights of `who` to `alias`.
                     let is_own = |entry: &(Principal, u16)| {
                         entry.0 == alias && read.entries(kind).contains(entry)
                     };
                     // A placeholder is no account, and may stand for several numbers. Replacing it would let the list
-                    // be sent before their names are known.
+                    // be sent before their names are known. A number that reads as `who` needs no alias, and that one
+                    // could replace the alias of another account that had the number before.
                     let is_other = alias != *who && !alias.is_placeholder();
                     if is_other && !source.entries(kind).iter().any(is_own) {
                         aliases.insert((kind, alias), who);

@@ -70,8 +70,8 @@ impl Engine {
         position: LogPosition,
     ) -> Result<(), Fatal> {
         let Some(receiver) = &self.lifecycle.catchup.receiver else { return Ok(()) };
-        // The message is a late one about an earlier transfer.
-        // It is from a node that is no longer asked, or about another position. A restart would drop good pages.
+        // A message from a node that is no longer asked, or about another position, is a late one about an earlier
+        // transfer. A restart would drop good pages.
         if receiver.from != from || receiver.importer.position() != Some(position) {
             return Ok(());
         }

@@ -84,7 +84,8 @@ pub(super) struct Savepoint {
 impl Draft {
     /// Whether the operations of another row or write fit, if their paths and contents have so many bytes.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
-        // The margin is for the notes and further operations that a row adds after a single check.
+        // A row can add several operations after one check, such as a rename, a new content and its note. The
+        // margin leaves room for five. A change with more than `OPS_MAX` could not be encoded.
         let has_room_for_ops = self.ops.len() + 4 < OPS_MAX;
         // An empty draft takes any size. Otherwise an item with too high an estimate could never be sent.
         has_room_for_ops
@@ -166,6 +167,7 @@ impl Draft {
     /// Whether a thing has left its place in the log once this change is applied. A done row that was only edited
     /// counts too. That is harmless: the caller asks whether anything is left to wait for.
     pub(super) fn has_left(&self, id: LocalId) -> bool {
+        // A row that stepped aside is not done yet, but its name is free. Otherwise its ring would still wait for it.
         self.is_done(id) || self.rows.aside.contains_key(&id)
     }
 
@@ -194,6 +196,7 @@ impl Draft {
         to: Location,
         bytes: usize,
     ) {
+        // Only the first savepoint is kept. A return to a later one would leave the first entry at its temporary name.
         if self.before_ring.is_none() {
             self.before_ring = Some(self.savepoint());
         }

@@ -127,7 +127,8 @@ impl Engine {
             }
         }
         // The log may still have ignored files in a deleted directory, which would never be empty with them. This
-        // deletes only their records: they stay on the disks.
+        // deletes only their records: they stay on the disks. A list that is cut off at `OPS_MAX` fills the draft, so
+        // the directory's own deletion is never drafted before the rest of them.
         for (id, record) in self.ignored_below(base.id, OPS_MAX)? {
             if !draft.has_room(0) {
                 return Ok(Drafted::Full);
@@ -184,8 +185,8 @@ impl Engine {
         if self.settle_ignored(id, row)? {
             return Ok(Drafted::Blocked(Blocker::Rules));
         }
-        // An ignore file above cannot be decoded, and may be meant to cover this new file. It is left out in the same
-        // way, and stays on this host.
+        // An ignore file above cannot be decoded, and may be meant to cover this new file. The file is left out
+        // and stays on this host, since it may be a secret.
         if self.withholds_new(id, row)? {
             return Ok(Drafted::Taken);
         }
@@ -526,8 +527,8 @@ impl Engine {
         }
         match self.dir(row.parent).and_then(|dir| dir.read_small(&row.name, INLINE_BYTES_MAX)) {
             Ok((_, Some(data))) if content.names(&data) => Ok(Some(data)),
-            // Other bytes under the same times may be corruption. A new look would take them for an edit and spread them,
-            // so the row waits for the verdict.
+            // Other bytes under the same times may be corruption. A new look would take them for an edit and spread
+            // them, so the row waits for the verdict.
             Ok((stat, Some(data)))
                 if self.suspects_rot_in_change(id, row, &stat, ContentId::of(&data))? =>
             {

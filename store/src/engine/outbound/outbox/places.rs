@@ -203,8 +203,9 @@ impl Places for Drafting<'_> {
             // Neither the disk nor the log has it.
             (None, ..) => Ok(PlannedChange::Stay),
             // A change must not overtake the large files that it follows or leads to. A new directory does not wait: it
-            // may hold the large file that the others wait for. Nor does a row that is drafted for a large file
-            // (`is_large`): the two would wait for each other.
+            // may hold the large file that the others wait for. One with a `base` does, or its rename or new mode would
+            // publish it without its large files. A row that is drafted for a large file (`is_large`) does not wait:
+            // the two would wait for each other.
             (Some(now), base, _)
                 if !is_large
                     && (now != pickbox_types::stat::Kind::Directory || base.is_some())

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use crate::engine::sightings::ignoring::pins::{DirectoryKey, RuleEdit};
 
 /// The most directories that have left their paths and are not found yet. Deleted ones never are, so the memory needs a
-/// bound. Beyond it, the one with the lowest inode number is forgotten, and gets no pins if it turns up.
+/// bound. Beyond it, the first in the map is forgotten: it has the lowest inode number, and need not be the oldest. If
+/// it turns up, its files are not judged by its former path, and may be sent.
 const DEPARTED_MAX: usize = 16_384;
 /// The most recent moves that are remembered, and for how long once the first scan is complete. Only a subdirectory
 /// that left between a move and its search needs them, and the watcher reports that soon.
@@ -70,8 +71,8 @@ impl From<StoredPath> for FormerPath {
 pub(super) struct Departures {
     /// Directories that have not been searched since they left.
     departed: BTreeMap<DirectoryKey, FormerPath>,
-    /// Moved directories with their origins, targets and times, the oldest first. A subdirectory may have left before the
-    /// search came.
+    /// Moved directories with their origins, targets and times, the oldest first. A subdirectory may have left before
+    /// the search came.
     recent: VecDeque<(DirectoryKey, FormerPath, RelPath, u64)>,
     /// How many moves there have been.
     moves: u64,
@@ -149,7 +150,8 @@ impl Departures {
         let mut paths = vec![last];
         // The moves are undone one by one, the newest first.
         for ((moved, from, to, _), number) in self.recent.iter().rev().zip((0..self.moves).rev()) {
-            // Another directory that took its path has brought its own past along. Those rules never applied to this one.
+            // Another directory that took its path has brought its own past along. Those rules never applied to this
+            // one.
             let is_of_successor = |at: &FormerPath| {
                 // A move of this very directory (`key`) is no successor's. It is part of its own past, and skipping it
                 // would let a secret out.

@@ -562,6 +562,8 @@ impl Engine {
         self.sightings.ignoring.departures.depart(key, FormerPath::new(path, rules));
         // The journal has intents only for the engine's own moves.
         self.directory_has_path(id, MovedBy::Log)?;
+        // This writes any change, also a new home. `save_new_pins` below writes only if there are new pins or gaps, so
+        // there it is a second attempt, and tells whether they are stored.
         self.save_pins();
         // Pins that could not be saved count as lost: this start removes the journal with the intent, so a further one
         // could not repeat the search. A loss that is noted already has its own search, and may be the greater one.

@@ -342,7 +342,8 @@ impl Engine {
     fn hash_of_copy(&self, path: &RelPath, original: &Stat) -> Option<Digest> {
         let (parent, name) = path.split()?;
         let dir = Found::from(self.disk.folder.dir(&parent)).present()?;
-        // After a rollback, the original itself is at that path. Another size saves reading both files.
+        // After a rollback, the original itself is at that path. Without the test of the inode it would pass for its
+        // own copy, and be deleted with its later writes. Another size only saves reading both files.
         let may_be_copy = |copy: &Stat| copy.ino != original.ino && copy.size == original.size;
         if dir.look(&name).is_surely(may_be_copy) { hash_of(&dir, &name) } else { None }
     }

@@ -264,7 +264,7 @@ impl Engine {
             return Err(WaitReason::Retry.into());
         };
         // A name with a row is taken even while it is free on the disk: it belongs to another file, whose deletion or
-        // rename is not settled yet.
+        // rename is not settled yet. A copy at that name would keep `gone_at` from taking that file as deleted.
         if target.look(name).known().map_err(WaitReason::Blocked)?.is_some()
             || self.row_at(*to, name)?.is_some()
         {

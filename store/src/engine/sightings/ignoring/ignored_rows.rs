@@ -136,8 +136,9 @@ impl Engine {
             let is_dir = matches!(seen, observation::Seen::Directory(_));
             return Ok(self.ignored_here(path, is_dir)?.is_some());
         }
-        // The rest is about a name that is gone. The work files of package managers are ignored without any ignore
-        // file, which `ignored_here` has covered above. The kind is not known any more, so it is taken for a file.
+        // The rest is about a name that is gone. Its kind is not known any more, so it is taken for a file. The work
+        // files of package managers are ignored without any ignore file. This test only skips the steps for a deletion:
+        // a work file has no row, so none would be sent anyway.
         if self.is_work_file(path, false)? {
             return Ok(true);
         }
@@ -361,7 +362,7 @@ impl Engine {
                     && !is_directory(&row)
                     && !self.stands_as_seen(row.parent, &row.name)?;
                 // A file without a body counts as changed already. `Unread` adds an entry whose accounts have no names
-                // yet, which cannot be compared with the log either.
+                // yet. It cannot be compared with the log either, so placing would wait for those names (`decided`).
                 if has_changed || matches!(self.actual(&row)?, Actual::Unread) {
                     // It may have been edited while it was ignored, and the watcher does not read ignored files. So
                     // this one stays, and the version of the log is placed anew.
@@ -440,7 +441,8 @@ impl Engine {
     }
 
     /// The ignored files that the log has below a directory, deepest first. Deleting the directory must delete them
-    /// too, or it would never be empty. They stay on the disks.
+    /// too, or it would never be empty. They stay on the disks. The search ends at `limit`, since one proposal cannot
+    /// take more, and the next one finds the rest.
     pub(in crate::engine) fn ignored_below(
         &mut self,
         dir: FileId,

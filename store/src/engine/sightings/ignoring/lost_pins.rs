@@ -192,8 +192,9 @@ impl Engine {
         let may_have_had_pin = match self.unignoring(path, is_directory) {
             // With `unignore=always`, the admin has released such files already.
             Unignoring::Always => false,
-            // This is the default: only an edit of the ignore file releases a file. At a path that the log has, another
-            // content is taken for an edit, and becomes a conflict copy.
+            // This is the default: only an edit of the ignore file releases a file. A path that the log has is
+            // replicated, so another content there is taken for an edit, and becomes a conflict copy. A pin would keep
+            // that edit from the cluster until the admin decides. The price is that a secret at such a path is sent.
             Unignoring::Edit => !is_logged,
             // With `unignore=never`, the admin has declared it a secret. That must not spread as a conflict copy
             // either. But a directory of the log is judged entry by entry.

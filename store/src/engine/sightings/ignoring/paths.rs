@@ -106,9 +106,9 @@ impl Engine {
             }
             if let Some(local) = local
                 && let Some(path) = self.path_of_row(local)?
-                // A directory that lost its name to another one still has the same path. The one that is there wins.
-                // `is_standing` says that the path still leads to this one. Otherwise its rules would replace those
-                // that protect the other's files.
+                // A directory that lost its name still has the same path. Its rules apply there while the path has no
+                // others, so that what they cover stays ignored. They replace others only if the path still leads to
+                // this directory (`is_standing`), or the files of the one that is there would lose their protection.
                 && (!here.contains_key(&path) || self.is_standing(local)?)
             {
                 here.insert(path, rules);

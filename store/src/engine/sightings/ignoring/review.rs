@@ -78,7 +78,8 @@ impl Engine {
         let ids: BTreeSet<LocalId> = self.pending.ids().collect();
         for id in ids {
             let Some(row) = self.row(id)? else { continue };
-            // Settling an ignored row withdraws its change, which would otherwise be sent against the new rule.
+            // Every other state means that the row is ignored now. Its change would be sent against the new rule, so
+            // settling withdraws it, drops the row, or turns a move to an ignored path into a deletion.
             if self.ignore_state(id, &row)? != IgnoreState::Replicated {
                 self.settle(id)?;
             }

@@ -66,7 +66,8 @@ impl Engine {
             return Ok(false);
         };
         let Body::File { content, size } = after.body else { return Ok(false) };
-        // `Replace` and `Cut` come from a write in the folder. Anything else comes from a client, such as `restore`.
+        // `Replace` and `Cut` come from a write in the folder. Anything else comes from a client, such as `restore`. A
+        // client's write is always judged by its contents, so that restoring an old version releases no files.
         let is_by_client =
             !matches!(change.ops.get(touch.op), Some(Op::Replace { .. } | Op::Cut(_)));
         // `cp` of a backup makes the same system calls as an editor, so from `Level::UNTRACK` on a write in the folder
@@ -166,6 +167,8 @@ impl Engine {
                         searched.push((old.dir, Pinning::ByRule));
                     }
                 }
+                // This was no edit, or the directory has no path in the log by which the edit could name its pins. So
+                // nothing is released, and what the former rules ignored is pinned, unless it has `unignore=always`.
                 None => searched.push((old.dir, Pinning::All)),
             }
         }

@@ -130,6 +130,7 @@ impl Engine {
         let rule = rules.certainly_by(&path, record.body == Body::Directory);
         let untracking = &mut self.sightings.ignoring.untracking;
         let may_be_spared = rule.is_some_and(|rule| rules.is_converted(&rule));
+        // A record under an ordinary rule always goes. Under a converted one, an old node would send it again.
         // A directory whose own move (`changed`) has brought it under a converted rule goes with its entries. The
         // search finds only what is below it, and would leave it in the tree, empty.
         if !may_be_spared || untracking.changed.contains(&id) {
@@ -247,6 +248,7 @@ impl Engine {
                 {
                     self.untracked(touch, last)?;
                 }
+                // Without an ignore file no rule can match, so this test only saves work.
                 (_, Some(record)) if !self.sightings.ignoring.files.is_empty() => {
                     self.queue_touched(touch.id, record)?;
                 }
