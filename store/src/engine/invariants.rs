@@ -235,7 +235,7 @@ impl Engine {
         if needs_row && self.tables()?.shared(id)?.is_none() {
             return Ok(Some("it has no row"));
         }
-        // Rows that form a cycle have no path. The top is exempt, since the whole folder lies within it.
+        // Rows that form a cycle have no path. The test for the top is redundant, since that has no row.
         if let Some(row) = self.tables()?.shared(id)?
             && id != LocalId::ROOT
             && self.rows().is_within(row.parent, id)?

@@ -125,6 +125,8 @@ impl LagView for Engine {
         // because only that answer has the row reviewed again.
         Ok(is_unsent.then(|| match self.pending.offer(id) {
             _ if snapshots.has_ended(id) => Carrier::EndedSnapshot,
+            // The ticket tells one snapshot from the next. A snapshot that is proposed keeps this answer: as
+            // `Proposal`, it would count as a new version, read later than it was, and the lag would seem too small.
             Some(offer) if snapshots.is_on_offer(id) => Carrier::Snapshot(offer.ticket),
             _ if self.pending.is_in_flight(id) => Carrier::Proposal,
             _ => Carrier::NothingYet,

@@ -256,7 +256,7 @@ impl AttributeView for Engine {
             Found::Absent | Found::Unknown(_) => return Ok(Look::Unknown),
         };
         // An ACL takes room in the log from the `user.*` attributes, and those that do not fit are not replicated either.
-        // If `kept` is empty, there are none that it could push out.
+        // If `kept` is empty, there are none that it could push out. An ACL that does not fit is then not named.
         let found = if found.kept.xattrs.is_empty() { found } else { self.with_lists(found) };
         let mut names = found.unreplicated();
         // A rule accepts the loss, or the file is ignored and does not move at all.

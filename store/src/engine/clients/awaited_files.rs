@@ -84,8 +84,8 @@ impl Engine {
     ) -> Result<Vec<FileId>, Fatal> {
         let unplaced = &self.inbound.unplaced;
         let blocked = self.inbound.stuck.blocked();
-        // Files whose new version waits behind an undecided change of this disk. They are not among the unplaced ones,
-        // so without them a wait would succeed although the folder lacks that version.
+        // Files whose new version waits behind an undecided change of this disk. They leave the unplaced ones, so
+        // without them a wait would succeed although the folder lacks that version.
         let outdated = self.inbound.outdated.all();
         let pending = unplaced.all().len() + outdated.len();
         let mut found = Vec::new();

@@ -114,11 +114,11 @@ impl Engine {
                     (request.reply)(Answer::NotFound);
                     return Ok(());
                 };
-                // In each case the decision could discard an edit that it was not meant for. `has_changed`: the log has
-                // other versions than the person saw; a client that names none accepts the current ones. `is_ahead`: an
-                // edit of the winner or of the copy is on its way from this folder. Both files count, since either may
-                // be the one that is discarded.
+                // If the log has other versions than the person saw, the decision could discard an edit that nobody
+                // looked at. A client that names no versions accepts the current ones.
                 let has_changed = seen.is_some_and(|seen| seen != (winner.made(), loser.made()));
+                // With a change on its way, this folder shows something else than the log's versions, which the
+                // decision would name. The person has compared both files, so both count.
                 if has_changed || self.is_ahead(file)? || self.is_ahead(copy)? {
                     (request.reply)(Answer::Changed);
                     return Ok(());
@@ -173,7 +173,7 @@ fn take_in(
 ) -> bool {
     let copy = line.copy.as_ref().map_or(0, |copy| copy.as_bytes().len());
     let bytes = line.path.as_bytes().len() + copy;
-    // The first line is taken however long it is, or the listing could never get past it.
+    // The exception for the first line is only defensive: two paths of the greatest length fit into an empty page.
     let is_too_long = *room < bytes && !page.conflicts.is_empty();
     if page.conflicts.len() >= PAGE_MAX || is_too_long {
         return false;

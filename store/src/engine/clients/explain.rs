@@ -99,8 +99,8 @@ impl Circumstances for Engine {
 
     fn outgoing(&self, id: LocalId) -> TransferState {
         // A transfer that is not moving is reported as a stall if it lasts. A stuck database is one of which the last
-        // attempts to make a consistent copy have all failed. It counts as moving, because no transfer is at fault:
-        // `Obstacle::LockedDatabase` names its real cause and remedy.
+        // attempts to make a consistent copy have all failed. It counts as moving, because no transfer is at fault.
+        // Its real cause (`Obstacle::LockedDatabase`) is shown only while the row waits for a look, not for an offer.
         let is_moving = self.sending(id).is_some_and(|sending| sending != Sending::Stalled)
             || self.databases.is_stuck(id);
         TransferState { text: self.why_on_offer(id), is_moving }

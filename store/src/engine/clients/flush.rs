@@ -61,8 +61,8 @@ impl Engine {
         } else if self.waits_for_space() && self.index.services().position_above(&below).is_none() {
             // On a full disk, only the writer of a service gets past the halts: it goes on sending, so that the service
             // loses no changes. That exception covers only a path at or below the directory of some service
-            // (`position_above`). Any other path, also one above a service, may have files that wait for space. Its
-            // flush would then only time out, so the client is told the cause at once.
+            // (`position_above`). Any other path, also one above a service, may have changes that are not sent from a
+            // full disk. Its flush would wait for them until space is freed, so the client is told the cause at once.
             (request.reply)(Answer::NoSpace);
         } else if let Some(refusal) = self.unreported_answer(&below) {
             // A change below the path was undone since the last flush, because only another host may write there. It

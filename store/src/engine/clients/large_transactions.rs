@@ -273,6 +273,7 @@ impl Engine {
     /// Refuses the transactions that wait while there is no leader. They have no other timeout, so their clients would
     /// wait until a majority is back.
     pub(in crate::engine) fn large_transactions_tick(&mut self) {
+        // The test for an empty list only saves work.
         if !self.clients.drafts.ahead.is_empty() && self.has_no_leader_for(LEADERLESS_MS) {
             self.give_up_large_transactions(&Answer::NoQuorum);
         }

@@ -283,7 +283,7 @@ impl Engine {
         if !reads.ranges().chain(self.clients.drafts.ranges()).any(lacks) {
             return;
         }
-        // This ends the fetch unless a file or a repair wants it. Otherwise the worker would go on asking for it.
+        // The sweep of staging then ends the fetch, unless something wants it. Otherwise the worker would go on asking.
         self.release_unwanted(Some(content));
         self.forget_open(content);
         for reader in self.clients.content_reads.take_waiting(content) {

@@ -69,11 +69,13 @@ pub enum PeerRequest {
         skip: u64,
     },
     /// A person deletes a snapshot. This goes beside the log, because a node with a full disk applies no entries, and
-    /// may need just that space. It has no response, and is sent only from level 9 on.
+    /// may need just that space. Only such a node acts on it, and only by releasing the contents: the log deletes the
+    /// snapshot itself. It has no response, and is sent only from level 9 on.
     SnapshotEnds {
         /// Its name.
         name: SnapshotName,
-        /// A snapshot from this entry on is a newer one with the same name, which a late request must not delete.
+        /// The last entry that the sender had applied. Only a snapshot from before it is meant, or a late request
+        /// could release the contents of a newer one with the same name.
         before: Index,
     },
     /// This mirror has ended a run with `--once`. The receiver notes that its absence is intended, and no failure.

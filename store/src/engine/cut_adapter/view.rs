@@ -45,10 +45,13 @@ impl CutView for Engine {
             // During the replay, the turns in the log may be long over, so none is taken up.
             Condition::Live => self.is_live(),
             Condition::MaySend => {
-                // Before the first scan, changes from the time without a daemon are unknown. A halt that stops flushes
-                // means that the folder or the agreed tree is the wrong one, or that no entry is applied, so a cut
-                // would be false or never land. And without the text of all ignore rules, a cut could carry files that
-                // have to stay on this host.
+                // Before the first scan, changes from the time without a daemon are unknown.
+                //
+                // A halt that stops flushes means that the folder or the agreed tree is the wrong one, or that no entry
+                // is applied. A cut would be false or never land.
+                //
+                // While the text of an ignore file is missing, everything below it counts as ignored. A cut would lack
+                // the changes there, and so could be a state that the service never had.
                 self.has_scanned() && self.may(Activity::Flush) && !self.misses_rules()
             }
             // Cuts are not turned on meanwhile. The first would send the files that the folder had before it joined,

@@ -173,9 +173,10 @@ impl Step<'_> {
         // Cuts are being turned on or off, and the log refuses a cut while they are off.
         let is_switching = service.switch.is_under_way();
         // `MaySend` is false in three cases. Before the first scan has ended, the changes from the time without a
-        // daemon have no marks, so the cut would lack them. While the text of an ignore file is missing, the cut could
-        // carry private files. And during a halt that stops flushes, either the folder or the agreed tree is the wrong
-        // one, so that the cut could delete good files, or no entry is applied, so that it would never take effect.
+        // daemon have no marks, so the cut would lack them. While the text of an ignore file is missing, everything below
+        // it counts as ignored, so the cut would lack those changes too. And during a halt that stops flushes, either
+        // the folder or the agreed tree is the wrong one, so that the cut could delete good files, or no entry is
+        // applied, so that it would never take effect.
         self.view.meets(Condition::MaySend) && !awaits_placing && !is_switching
     }
 
@@ -424,8 +425,8 @@ impl Step<'_> {
             .map_or((Vec::new(), self.cuts.count), |attempt| (attempt.largest, attempt.covers));
         let (kind, files) = match why {
             Interruption::Fatal(error) => return Err(error),
-            // The turn has changed, or the host may not send now. That does not show that cuts cannot work, so it must
-            // not count towards ending them or failing flushes.
+            // The turn has changed, `may_cut` no longer holds, or the folder is not at its place. That does not show
+            // that cuts cannot work, so it must not count towards ending them or failing flushes.
             Interruption::Circumstances => return Ok(()),
             Interruption::File(path, Obstacle::NoRoom(bytes)) => {
                 // This does not count towards failing cuts, because a full disk would hinder single files too. Staging

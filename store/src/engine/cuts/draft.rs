@@ -183,8 +183,8 @@ impl CutDraft {
     /// after a failed attempt, or their room is needed.
     pub(super) fn unsecure(&mut self, is_outdated: impl Fn(&Secured) -> bool) {
         for (_, entry) in self.present_mut() {
-            // A copy that is only kept for an update goes too. The next job would write into it, although peers may
-            // still be reading it.
+            // A copy that is only kept for an update goes too. It takes room as well, and the next job may take over
+            // its bytes unread, as for a database whose times are unchanged.
             if let DraftBytes::Secured(secured) | DraftBytes::Wanted(Some(secured)) = &entry.bytes
                 && is_outdated(secured)
             {

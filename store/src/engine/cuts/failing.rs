@@ -47,8 +47,8 @@ impl Step<'_> {
                 // A file stays unreadable. But a refusal by the log has no kind of its own, and comes as this one
                 // without a file. After that, the next attempt compares everything again.
                 CutTrouble::Unreadable => !trouble.files.is_empty(),
-                // The other causes come from a running service. One that has ended can be read for as long as it takes,
-                // so the last flush of a move keeps waiting.
+                // A service that has ended can be read for as long as it takes, so the last flush of a move keeps
+                // waiting. It does so for `Outsider` too, although a process outside the service may go on writing.
                 _ => !service.has_ended(),
             };
             if is_waiting_in_vain && let Some(directory) = self.cuts.directory_of(&directory) {

@@ -290,8 +290,9 @@ impl Step<'_> {
                 // A pinned cut has this version already, so the rest of a mass change needs no second pin. And the rule
                 // `hold=never` says that the admin wants no protection here (`false`: the path is no directory).
                 _ if Some(made) <= pinned || is_never_held(self.view.index(), path, false) => true,
-                // The admin has turned the check off, or `git gc` has deleted a file that is in a pack now. That loses
-                // nothing, but comes by the thousand and would raise a false alarm.
+                // Under `Off` the guard pins nothing for the number of deletions. But counted, they could still keep a
+                // cut, or pin one as displaced versions. And `git gc` deletes thousands of files that are in a pack
+                // now, which loses nothing and would raise a false alarm.
                 files::Step::Remove(_) => {
                     terms.deletions == HoldRule::Off || is_packed_on_disk(self.view.folder(), path)
                 }
@@ -310,7 +311,7 @@ impl Step<'_> {
             // The limit for overwrites is about the room in the histories, which the version of a deleted file takes
             // too. A version without bytes takes none.
             if let Body::File { size: size @ 1.., .. } = record.body
-                // The admin has not turned this limit off.
+                // Under `Off` the guard pins nothing for these versions. But counted, a surge of them would keep a cut.
                 && terms.overwrites != BrakeRule::Off
                 // A snapshot keeps its versions whatever room the histories have, so a pin would save nothing more.
                 && !is_in_snapshot(self.view.index(), DisplacedVersion { made, size })

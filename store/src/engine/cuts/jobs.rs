@@ -144,8 +144,9 @@ impl Step<'_> {
         // A patch or a clone is cheap without that risk, and after a lost bet none is made for a while.
         let is_worth_a_risk =
             !is_patched && cloning != Cloning::Preferred && self.now_ms >= habits.careful_until_ms;
-        // It is a new file, or was still being appended to in the last pause, or the service has ended. Any other
-        // closed file was overwritten, and probably will be again while it is sent.
+        // It is a new file, or was still being appended to in the last pause. Any other closed file was overwritten,
+        // and probably will be again while it is sent, unless no process is left to do so. `is_at_rest` says that the
+        // log has no running turn. It is false in a planned move, whose last cut is taken while the turn still runs.
         let looks_finished = entry.is_new || habits.growing.contains(path) || service.is_at_rest();
         if is_worth_a_risk && is_closed && looks_finished {
             return Some(Shortcut::Finished);
@@ -221,8 +222,8 @@ impl Step<'_> {
 
         // This inode was in an earlier cut and has changed. If it was only growing, it is an upload.
         let changes_in_place = own_version.is_some() && !service.habits.growing.contains(path);
-        // Without a `former` version the patch has all blocks, and pays only in later cuts. A service that has ended
-        // has no later cuts.
+        // Without a `former` version the patch has all blocks, and pays only in later cuts. None are expected once
+        // the turn has ended in the log (`is_at_rest`).
         let patch_pays = former.is_some() || !service.is_at_rest();
         // An open file will change again. This includes an upload, whose bytes thus travel ahead of its last cut.
         let is_open = service.supervisor.open.contains_key(&stat.ino);
@@ -422,7 +423,7 @@ pub(super) fn take_job(
         if seen.same_inode(&read) && (seen.mode, seen.ids()) == (read.mode, read.ids()) {
             entry.bytes = DraftBytes::Secured(secured);
         } else if is_paused {
-            // No job follows that of the pause, so the cut would lack this file.
+            // The pause has no further round for this file, so the attempt cannot secure it.
             return Err(Interruption::File(path, Obstacle::Changed));
         }
     }

@@ -211,8 +211,8 @@ impl Step<'_> {
                     service.growth.paused(pause_us, &attempt.oversized, self.now_ms);
                 }
                 // A service that has been paused keeps its cuts even if pausing fails later. A broken pause does not
-                // show that it can be paused, nor does one without processes, which takes no time. If they counted, a
-                // service that can never be paused would not be sent file by file, and its standbys would stay behind.
+                // show that it can be paused, nor does one without processes, which takes no time. If they counted,
+                // cuts would stay on when the supervisor later says `Unable`, and the standbys would stay behind.
                 service.was_paused |= is_whole && pause_us > 0;
                 match service.phase() {
                     // The report is of an earlier attempt's pause, and must neither confirm nor fail this one.

@@ -202,7 +202,7 @@ impl Step<'_> {
             .map(|sight| self.draft_entry(service, &sight, row.as_ref(), mark.suspicion))
             .transpose()?;
         self.mark_other_names(service, path, [known, now])?;
-        // A name that comes or goes changes the time of its directory. The one above the service is not part of the cut.
+        // A name that comes or goes changes the time of its directory. The one above the service is not in the cut.
         if is_replaced
             && *path != service.directory
             && let Some((parent, _)) = path.split()
@@ -344,7 +344,7 @@ impl Step<'_> {
             Kind::File if is_ignore_file(&name) && stat.size > IGNORE_BYTES_MAX => {
                 LeftOut::LongRules
             }
-            // Rules that cannot be decoded may be meant to keep this new file private, so it must not be sent. But a cut
+            // Rules that cannot be decoded may be meant to keep this new file private, so it must not be sent. A cut
             // without it would be a state that never existed, so the attempt fails. A file that the log has is shared
             // already, and a directory has no bytes to expose. An ignore file has to pass, since it may be the repair.
             Kind::File | Kind::Symlink

@@ -139,8 +139,8 @@ impl Switch {
             CutMode::Failed => true,
         };
         // Unless cuts are wanted, none would come, and the files would wait for ever. Nor do cuts begin during an
-        // adoption, which may itself wait for one of these files, and can last as long as a path is unreadable or
-        // hidden by a mount. The service would send nothing for all that time.
+        // adoption, which can last as long as a path is unreadable or hidden by a mount. The service would send
+        // nothing for all that time.
         must_wait && !standing.is_adopting && self.wanted(standing) == CutMode::On
     }
 

@@ -186,7 +186,7 @@ impl Step<'_> {
     pub(super) fn begin_turn(&mut self, directory: &RelPath, token: Index) -> Result<(), Fatal> {
         let service = self.cuts.services.entry(directory.clone());
         service.or_insert_with(|| ServiceCuts::new(directory.clone(), token));
-        // In any other mode, changes would only be marked for cuts that the log does not expect.
+        // The test of the mode only saves reading the notes: `is_deciding_disk` is false in any other mode too.
         if self.logged_mode(directory) == CutMode::On
             // This runs again and again. Beginning anew would drop the marks and flushes that have collected.
             && !self.cuts.directories.contains_key(directory)

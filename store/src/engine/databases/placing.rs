@@ -477,8 +477,8 @@ impl Engine {
         // Any commits in it are those of the replaced version: `clear_database` had them read before it held the file.
         self.remove_kept_wal(kept);
         // Without its write-ahead log, the file is not the version under whose hash the history would keep it. So it is
-        // deleted, and this host's history lacks that version. If the deletion fails, the caller retires the file, so
-        // that it does not stay in staging.
+        // deleted, and this host's history lacks that version. If the deletion fails, the caller retires the file
+        // like any other.
         Ok(has_filled_wal && self.disk.staging.unlink(name).is_ok())
     }
 

@@ -294,8 +294,7 @@ impl Engine {
                 let directory = self.own_directory(id)?;
                 let reading =
                     Reading::Database { effort, moment: directory.as_ref().map(MomentScope::of) };
-                // No offer begins if the file is gone, has no path now, or is on offer already. A look finds out where
-                // it stands.
+                // No offer begins if the file is gone or has no path now. A look finds out where it stands.
                 if self.offer_to(id, row, reading, peers, quorum)?.is_none() {
                     return Ok(false);
                 }

@@ -45,7 +45,7 @@ impl Engine {
     /// a transaction over several databases, which has no fixed name.
     pub(in crate::engine) fn side_files_of(&self, dir: &Dir, database: &Name) -> Vec<Name> {
         let named = SideFile::NAMED.into_iter().filter_map(|kind| kind.name_beside(database));
-        // `database_beside` leaves out a user's file that merely has such a name, or it would be moved along.
+        // Beside a file that is no database, such a name is a user's own file. `database_beside` leaves that out.
         let exists =
             |name: &Name| dir.look(name).may_exist() && dir.database_beside(name).may_exist();
         // Until `knows_databases`, side files are plain files with rows of their own, and do not follow a database.

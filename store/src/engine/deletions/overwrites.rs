@@ -215,7 +215,8 @@ impl Engine {
             DeletedKind::Directory | DeletedKind::Symlink => None,
         });
         // A single deletion must leave at once, and is still weighed by itself when it is proposed. A series that fits
-        // into `ROOM_MIN` passes whatever the answers are.
+        // into `ROOM_MIN` does not wait either. It is weighed against the last known room, together with what the brake
+        // has counted before, so it can still be held.
         let is_mass = fresh.len() > 1 && versions.fold(0, u64::saturating_add) > ROOM_MIN.bytes;
         if is_mass && self.has_brake() { self.ask_for_room(ASK_MS) } else { Ok(true) }
     }

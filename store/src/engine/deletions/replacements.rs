@@ -72,8 +72,8 @@ impl Engine {
     /// beside a hold, or are held as overwrites if no history has room for their bytes.
     ///
     /// An overdue series of deletions has reached its time limit, and still goes on. The files that were there before
-    /// it may be the next to go, so they replace nothing. After any other series, files from before it can count too:
-    /// some installers write the new files first.
+    /// it may be the next to go, so they replace nothing, unless they came after the whole directory had left. After
+    /// any other series, files from before it can count too: some installers write the new files first.
     pub(super) fn take_replaced(&mut self, end: SeriesEnd) -> Result<Vec<Loss>, Fatal> {
         let from_ms =
             if end == SeriesEnd::Overdue { self.deletions.held.series.began_ms() } else { 0 };

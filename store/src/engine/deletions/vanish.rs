@@ -85,7 +85,7 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(false) };
         // A copy of a database that is on its way to the log may name this file. `gone_at` has to see the deletion, to
-        // let the row linger; otherwise other hosts would get the database without the file.
+        // let the row linger. It would see it only after the wait, and not at all if another file took the name.
         if self.is_needed(id) {
             return Ok(false);
         }
@@ -124,8 +124,9 @@ impl Engine {
 
     /// Decides about the missing rows whose time is over.
     pub(in crate::engine) fn end_overdue_missing(&mut self) -> Result<(), Fatal> {
-        // After an outage, only the end of the first scan shows which files are really gone. The rows may be older than
-        // the disk, and a file that was renamed before the outage would be taken for deleted.
+        // After an outage, only the end of the first scan shows which files are really gone. No file would be deleted
+        // without this exit, since `vanished` marks its row as missing again. It saves the looks and listings that
+        // `end_missing` would ask for.
         if self.is_recovering() {
             return Ok(());
         }

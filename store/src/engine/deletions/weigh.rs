@@ -40,8 +40,8 @@ impl Engine {
         // anew.
         let ended = self.deletions.ended_series.take();
         // `is_reported` is false while the watcher has more deletions to report, or walks the folder. The first part of
-        // `rm -r` could then pass, and files that were only moved would count as deleted. With a count of zero there
-        // is nothing to decide.
+        // `rm -r` could then pass, and files that were only moved would count as deleted. The wait for more deletions
+        // is limited, unlike that for a walk. With a count of zero there is nothing to decide.
         if !self.may_weigh()
             || !self.deletions.held.is_reported(self.clock.now_ms)
             || self.pending.weighing_count() == 0

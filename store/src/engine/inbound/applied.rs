@@ -112,6 +112,7 @@ impl Engine {
                 }
                 // The proposal of this run has arrived, so the log can stop sending it. Serials are counted for each
                 // node and run, so another node's entry or a replayed one (not `is_live`) says nothing about it.
+                // The test of the serial is only defensive: `takes_outcome` has set `last_serial` from this entry.
                 if origin == self.me && serial == self.outbound.last_serial && self.is_live() {
                     self.out.push_back(Outgoing::Log(Command::Settled(serial)));
                 }

@@ -296,8 +296,8 @@ impl Engine {
     }
 
     /// Fails if a file that is about to be replaced has an unreported change of its mode, owner, ACL or extended
-    /// attributes. That change goes first, or it would go to the history with the file. A file with new content needs no
-    /// check: it becomes a conflict copy with its own attributes.
+    /// attributes. That change goes first, or it would go to the history with the file. A file with new content needs
+    /// no check: it becomes a conflict copy with its own attributes.
     pub(super) fn check_before_replacing(
         &mut self,
         dir: &Dir,

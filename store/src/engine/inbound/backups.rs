@@ -370,7 +370,7 @@ impl Engine {
             let current = edit.zip(self.index.record(id)?).filter(|(edit, record)| {
                 // The operation names only the file. After a later version, it would copy other bytes than the edit's.
                 edit.made == Some(record.made())
-                    // The log would not accept any other path.
+                    // An invalid or overlong path would make the whole change impossible to decode.
                     && edit.path.checked().is_ok_and(|path| path.len() <= PATH_BYTES_MAX)
                     // A conflict copy is listed among the conflicts already, so an edit in it is not hidden.
                     && record.conflict_of.is_none()

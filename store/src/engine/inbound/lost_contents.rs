@@ -193,7 +193,7 @@ impl Engine {
     fn keep_local_version(&mut self, id: FileId) -> Result<bool, Fatal> {
         let Some(local) = self.row_of(id)? else { return Ok(false) };
         let Some(mut row) = self.row(local)? else { return Ok(false) };
-        // Without a base, this disk has no version in common with the log to go back to.
+        // Only defensive: `row_of` finds a row by its base, and the caller has just read the record.
         let (Some(base), Some(record)) = (&mut row.base, self.index.record(id)?) else {
             return Ok(false);
         };

@@ -433,8 +433,8 @@ impl Engine {
 fn displaced_by(record: &Record, row: &Placed) -> Option<Placed> {
     let mut row = Some(row).filter(|row| row.parent == LocalId::QUARANTINE)?.clone();
     if let Some(base) = &mut row.base {
-        // A row counts as evicted while its base has its name in quarantine. It would then stand for the file again,
-        // and take it from the other row. The log's place also says where an edit in it belongs.
+        // A row counts as evicted while its base has its name in quarantine. It would then wait for its name again
+        // if the other row went. The log's place makes it a displaced one, and says where an edit in it belongs.
         base.view.place = Place { parent: Some(record.parent), name: record.name.clone() };
     }
     Some(row)

@@ -107,7 +107,7 @@ impl Engine {
                 if self.row(*id)?.is_none()
                     // The operation is looked for in the log under this directory.
                     && self.file_of(parent)?.is_some()
-                    // A row at the name would lose it to this one, and count as missing.
+                    // The new row has no file, so it could not take the name from another row.
                     && self.row_at(parent, &name)?.is_none()
                     // The new row says that the file is gone. If it may be there, a false deletion would be sent.
                     && self.look(parent, &name) == Found::Absent

@@ -219,8 +219,8 @@ impl Stuck {
         next
     }
 
-    /// The first files that wait for an earlier large file. They need no cursor: while one of them still has to wait,
-    /// so do all behind it.
+    /// The first files that wait for an earlier large file. They have no cursor, because they are retried in order:
+    /// the caller stops at the first that still has to wait.
     pub(in crate::engine) fn later(&self, limit: usize) -> Vec<FileId> {
         self.later.values().take(limit).copied().collect()
     }

@@ -170,7 +170,7 @@ impl Engine {
             return Ok(None);
         }
         // With a base, the directory at the name is one that the log has deleted: a former release, not a new `mkdir`.
-        // If it stays apart, the caller renames it aside (`move_kept_aside`), and its ignored files follow from there.
+        // If it stays apart, the caller removes it, or renames it aside (`move_kept_aside`) if ignored files keep it.
         // A new directory would become a conflict copy instead. Its pins are not checked.
         let stays_apart = there.base.is_some()
             // A *pin* keeps a name ignored after its rule has gone. A merge would part such a file from its pin, and it

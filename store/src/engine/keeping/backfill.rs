@@ -201,7 +201,8 @@ impl Engine {
         // The repair of a corrupt version can ask at any time. That needs the fetching, but no search of the past.
         if backfill.versions == Pass::Done {
             backfill.versions = Pass::Through;
-            // At zero the node would count as new, and as having missed every version.
+            // A search that begins during this fetch can only lower the bound. With the former bound it would search
+            // old rows again, and at zero the node would count as new.
             backfill.missed_after = self.index.position().index;
         }
     }
@@ -259,7 +260,8 @@ impl Engine {
         self.begin_version_fetches()?;
         let backfill = &mut self.keeping.backfill;
         // The search has seen all rows, and nothing is queued, being fetched or waiting for a retry (`due_ms`). Ending
-        // earlier would clear the alarm, and drop the row by which a restart resumes, while versions are missing.
+        // earlier would abandon the missing versions: the search stops, the ticks that fetch them end, and the row by
+        // which a restart resumes is dropped.
         if backfill.versions == Pass::Through && backfill.wanted.due_ms().is_none() {
             backfill.versions = Pass::Done;
             // The fetched versions may have filled the gap that the status shows.

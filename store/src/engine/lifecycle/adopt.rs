@@ -221,8 +221,8 @@ impl Engine {
         // After true, the caller drops the hash, and the file is read again for a real offer. After false, the row
         // keeps the hash and is compared as usual, so an edit is still sent.
         let seen = row.seen.clone().map(|seen| Seen { body: Some(body.clone()), ..seen });
-        // `may_be_known` is false if the adoption has ended meanwhile, or if the file was hashed in the directory of
-        // another writer. The test prevents no harm: it only lets such a file keep its hash.
+        // `may_be_known` is false if the reason for hashing has ended meanwhile: the adoption, or another host's turn
+        // as the writer of the directory. The test prevents no harm: it only lets such a file keep its hash.
         Ok(self.may_be_known(id, row)?
             // If the content is known, other nodes probably have it. An offer without the hash would make them copy it.
             && !self.is_content_known(body)?

@@ -87,7 +87,10 @@ pub(in crate::engine) struct CheckpointState {
     /// the log. It ends only with the checkpoint, so that a start after an earlier crash adopts them again, and does
     /// not send outdated ones as edits.
     pub(super) ends_adoption: bool,
-    /// When a part of the engine wants the next one, if that is sooner than usual.
+    /// When the next one is wanted, if that is sooner than usual. `checkpoint_within` sets it for state that only a
+    /// checkpoint makes durable, such as the placed files on which a new writer builds, the kept files of a lost turn,
+    /// or a decision about overwrites. A purge also needs one so that the log drops its entries. The end of an adoption
+    /// or of an outage does not set it.
     pub(super) wanted_ms: Option<u64>,
     /// When the last checkpoint ended.
     pub(super) last_ms: u64,

@@ -108,7 +108,7 @@ impl Engine {
             Ok(()) | Err(FolderError::Absent(_)) => {
                 let to = self.disk.state.path_of(DISCARDED);
                 log::warn!("event=discarded path=\"{path}\" to=\"{}/{path}\"", to.display());
-                // The entries of a directory have left with it. Their rows would go on showing files to send.
+                // The entries of a directory have left with it. `set_row` alone would leave their rows behind.
                 self.children_vanish(id)?;
                 self.set_row(id, None)?;
                 Ok(true)

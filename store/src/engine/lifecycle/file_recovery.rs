@@ -134,8 +134,9 @@ impl Engine {
         // A power outage tears files that the daemon wrote, so their hashes need not match their names.
         let is_ours = self.lifecycle.outage.is_some() || name.as_bytes().starts_with(b"k.");
         let is_known = body.as_ref().map_or(Ok(false), |body| self.is_content_known(body))?;
-        // As an edit, a file that the outage emptied would replace the sound version on all nodes. Without an outage,
-        // a user may have emptied it. Other kinds have no bytes to lose, so their size of 0 shows no damage.
+        // An empty file counts as damage of the outage, whatever its times. This mostly saves a stay in quarantine,
+        // where `is_left_by_outage` finds the same unless the times show a later change. Without an outage, a user may
+        // have emptied it. Other kinds have no bytes to lose, so their size of 0 shows no damage.
         let is_emptied =
             self.lifecycle.outage.is_some() && stat.kind == Kind::File && stat.size == 0;
         // Without a base it is no edit of a file, if the daemon may have written it or the log has its bytes.

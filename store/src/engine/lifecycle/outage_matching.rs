@@ -265,7 +265,7 @@ impl Engine {
         let place = self.place_of(&row)?;
         let mut best = None;
         // A directory fits if it had one of the entries (`known`), if the log has it here, or if there is no entry that
-        // could tell. Without any of these three, such a leftover would be sent as a new directory.
+        // could tell. A leftover that fits no state is sent as a new directory.
         for state in states.into_iter().rev().take(HOLDERS_MAX) {
             let mut known = 0_usize;
             for (name, seen) in &entries {

@@ -279,8 +279,8 @@ impl Engine {
             // Directories are recognised by their entries, in `outage_matching`.
             _ => false,
         };
-        // If another row stands for the file, its link was not lost. A repair would take the file from that row, and
-        // replace this one, which may be a user's new file.
+        // If another row stands for the file, its link was not lost, and this one may be a user's new file. A repair
+        // would give it a superseded base, so that it would count as no edit.
         Ok((fits && self.row_of(file)?.is_none()).then_some(file))
     }
 

@@ -367,8 +367,8 @@ impl Engine {
         top: &RelPath,
         complete: bool,
     ) -> Result<(), Fatal> {
-        // A walk of one directory says nothing about the rest. And while the log is being replayed (not `is_live`), the
-        // end of the start would have the disk compared with an outdated tree.
+        // A walk of one directory says nothing about the rest. `is_live` is only defensive: no sighting is read while
+        // the log is being replayed.
         if !top.is_root() || !self.is_live() {
             return Ok(());
         }

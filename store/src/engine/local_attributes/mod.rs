@@ -152,8 +152,8 @@ impl Search {
 
     /// When the examples are checked. Only a change can take an attribute away, and a former writer's examples stay.
     fn next_review_ms(&self) -> Option<u64> {
-        // A review there would find the attributes gone, and erase the record of their loss. Without examples there is
-        // nothing to check, and the engine need not wake.
+        // A former writer's review would drop the examples whose files the new writer has replaced. This host could
+        // then no longer report their loss. Without examples there is nothing to check, and the engine need not wake.
         (self.is_writer && self.is_changed && !self.examples.is_empty()).then_some(self.review_ms)
     }
 
@@ -186,6 +186,7 @@ impl Search {
             // A former writer still reports what it found too late in its turn, or that loss would go unnoticed. It
             // compares with its own last report and not with the log, or it would bring back what the admin has
             // cleared. `goes_beyond` holds if the finding has a further name; the path does not count.
+            // Without a finding, a report would only be a useless entry: a former writer's report erases nothing.
             _ if !self.is_writer => {
                 finding.is_some_and(|finding| finding.goes_beyond(self.reported.as_ref()))
             }

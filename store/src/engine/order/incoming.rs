@@ -96,8 +96,9 @@ impl Engine {
         if self.is_link_overdue(id) {
             return Ok(None);
         }
-        // No large file is on its way, and no earlier change still waits for one. Such a change is not placed at the
-        // moment when the large file arrives, and this one must not overtake it in between.
+        // The usual case: no large file is on its way, and no earlier change still waits for one. The exit is a
+        // shortcut that saves the look-ups below. It needs the second test because a waiting change is not placed at
+        // the moment when its large file arrives, and this one must not overtake it in between.
         let is_idle =
             self.order.coming_in.is_idle() && !self.inbound.stuck.is_any_held_up_before(id);
         // A file that waits in quarantine for its name (`is_aside`) is missing from the folder, so it must come back

@@ -108,7 +108,8 @@ impl Engine {
     pub(in crate::engine) fn follow_services(&mut self) {
         // A directory with one writer counts only if it is a service. Any other has no takeover to hurry for, and as a
         // zone it would lose its order with the rest of the folder. Neither sign of a service suffices alone: the log
-        // has no records of services before level 10, and a rule that an admin has set names no lock.
+        // has no records of services before level 10, and only a host that claims the directory puts a lock into the
+        // rule. The rule that adding a service sets has none, nor has one that an admin sets.
         let services = self.index.rules().writers().filter(|(directory, writer)| {
             writer.lock.is_some() || self.index.services().at(directory).is_some()
         });

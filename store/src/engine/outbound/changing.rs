@@ -110,7 +110,7 @@ impl ChangingFiles {
         {
             file.newest = stat;
             file.changed_ms = now_ms;
-            // Only the first change ends an offer. Counting the others would make one save of many writes "changing".
+            // A change during a rest, or after a snapshot has reached the log, interrupts no offer and is no failure.
             if std::mem::take(&mut file.is_offered) {
                 file.interruptions = file.interruptions.saturating_add(1);
                 file.has_failed = true;

@@ -143,8 +143,9 @@ impl Engine {
         if !is_ahead && self.contents.snapshots.get(id).is_none() {
             self.contents.changing.forget(id);
         }
-        // The change time is left out here, so that a mere rename or `chmod` does not end the offer. That is safe: a
-        // proposal uses a majority only if it holds the row's content. The second test includes `same_inode`.
+        // The change time is left out here, so a majority that holds the content outlasts a rename or `chmod`. That is
+        // safe: a proposal uses a majority only if it holds the row's content. An offer without a majority is begun
+        // anew at the next call of `offer_to`. `same_inode` is redundant, since the second test includes it.
         let is_the_same =
             self.pending.offer(id).zip(row.seen.as_ref()).is_some_and(|(offer, seen)| {
                 seen.stat.same_inode(&offer.stat) && seen.stat.same_content_hint(&offer.stat)

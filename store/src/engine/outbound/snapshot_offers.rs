@@ -56,8 +56,8 @@ impl Engine {
             ReadPlan::Read(reading) => {
                 let peers = self.peers();
                 let quorum = self.quorum();
-                // No offer begins if one of the unchanged file is under way, or if its directory is in quarantine.
-                // `offer_to` has then asked for another look, so the caller need not.
+                // No offer begins if one of the unchanged file is under way, which needs no further look. Nor does one
+                // begin if its directory is in quarantine, and then `offer_to` asks for the look itself.
                 if self.offer_to(id, row, reading, peers, quorum)?.is_some() {
                     self.contents.changing.offered(id, stat, reading, now_ms);
                     // A reading in place makes no copy, so a change of the file has to end its offer.

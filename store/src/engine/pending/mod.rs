@@ -210,8 +210,7 @@ impl Pending {
 
     /// Moves a row to another stage. Only [`Self::land`] ends a flight, since the log may commit the change.
     ///
-    /// Otherwise the row could be queued and proposed a second time, on a base that the first change is about to
-    /// replace.
+    /// Otherwise a withdrawn row would count as settled, and a flush would pass it while its change is undecided.
     fn enter(&mut self, id: LocalId, stage: Stage) {
         self.table.update(id, |work| {
             if work.stage != Stage::InFlight {
@@ -551,9 +550,9 @@ impl Pending {
 
     /// The rows that are deleted or missing and not committed yet; `None` if they are more than `limit`.
     ///
-    /// `Cleared` are those that have passed the check and are in the outbox or in flight. A directory that is moved
-    /// waits for the rows of all four groups, since the log still has their files. With too many, searching the
-    /// directory is cheaper than testing each.
+    /// `Cleared` are those that have passed the check and are in the outbox or in flight. The log still has the
+    /// files of all four groups, so a directory that is moved or made readable to more users could expose them. With
+    /// too many, searching the directory is cheaper than testing each.
     pub(super) fn removals(&self, limit: usize) -> Option<BTreeSet<LocalId>> {
         let groups = [Group::Weighing, Group::Held, Group::Cleared, Group::Missing];
         let count: usize = groups.into_iter().map(|group| self.table.count(group)).sum();

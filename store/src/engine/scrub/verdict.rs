@@ -219,9 +219,8 @@ impl Engine {
         }
         let risk = risk.max(self.scrubs.doubts.risk(id));
         let may_be_written = risk == Some(WriteRisk::Writer);
-        // Exactly the known rotten bytes are no edit, even after a writer. That holds only while the row has the
-        // content that rotted (`expected`). If the file was edited since, a program may have written those bytes back,
-        // and a repair would undo that.
+        // Exactly the known rotten bytes are no edit, even after a writer. `confirm_rot` repairs with the row's content
+        // (`expected`). If that is not the one that rotted, this is a new finding, and goes through the tests below.
         if self.scrubs.known.sound_content(&seen.stat, found) == Some(expected)
             // That a file is still unreadable says nothing about its other bytes, which the writer may have changed.
             && !(may_be_written && found == UNREADABLE)

@@ -146,7 +146,7 @@ impl Engine {
         // Another name in the folder has its own events, which may have been of a write. In the three cases below, the
         // rest of `content_to_keep` decides. It can keep the hash too, but notes a risk, so that the file is read.
         if let Some((other, row)) = self.other_row_with(now, Some(*id))?
-            // That name is not in the log, so it is probably the new link itself, and no backup outside the folder.
+            // That name is not in the log yet.
             && (row.base.is_none()
                 // It was written through that name, or is still to be read there. This name would miss the edit.
                 || row.content() != Some(content)

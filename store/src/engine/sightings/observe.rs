@@ -47,7 +47,7 @@ impl Engine {
         let is_retry = self.sightings.left_out.waits_for_attributes(&path);
         // An earlier look was dropped because the attributes could not be read, and its events with it. `ATTRIBUTES`
         // has them read even if the `stat` is unchanged. `INCOMPLETE` says that a write may have been among the events.
-        // Without it, the new change time could pass for a mere `chmod`, and the row would keep its old content.
+        // Without it, a write that left size and modification time the same could pass for a mere `chmod`.
         let hint = if is_retry { hint.with(Hint::ATTRIBUTES).with(Hint::INCOMPLETE) } else { hint };
         if let observation::Seen::Directory(_) = seen
             && let Some(LeftOut::Unreadable(_)) = self.sightings.left_out.get(&path)

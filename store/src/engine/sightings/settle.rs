@@ -198,6 +198,7 @@ impl Engine {
             // The log has deleted a directory that a power outage may have changed. If the log has a new directory at
             // that name, placing reuses this one, and a difference from its base would be sent as an edit of the new
             // one. That is right for a user's `chmod`, but not for what the outage has left.
+            // `file_of` only fetches the id, which a row with this decision always has in its base.
             Decision::Remove
                 if self.is_suspect_directory(&row)
                     && let Some(file) = self.file_of(id)? =>
@@ -205,7 +206,7 @@ impl Engine {
                 self.give_up_suspect(id, row, file)?;
             }
             // This host has joined again with its old folder, and nothing says which entry has outdated this file. So
-            // no `wait` for any entry may succeed before it is placed.
+            // it counts as missing since the first entry that the folder has not shown yet.
             // A put-back or a lost conflict makes a superseded base too. Without `adopts_former`, each of those could
             // lower the index that this node reports, and delay waits for entries that its folder has shown already.
             Decision::Place(_) | Decision::Remove
@@ -347,10 +348,11 @@ impl Engine {
         if self.may_be_known(id, row)? {
             return Ok(true);
         }
-        // In a directory whose rule `writer` names another host (a *fence*), a change is taken back once its program
-        // has closed the file. It never reaches the log, so the hash is all that is needed. Without `is_closed`, the
-        // hash could lead to taking the file from a program that still writes to it. An open file is handled like any
-        // other large one meanwhile.
+        // In a directory whose rule `writer` names another host (a *fence*), a change is taken back. It never reaches
+        // the log, so the hash is all that is needed.
+        // `is_closed`: the hash is read in place, so a program must not be writing. Any other file goes the usual way
+        // of a large one: it waits for a look, or is offered from a snapshot if it is `HOT`. That does not exempt it
+        // from being taken back.
         Ok(is_closed && self.fence_around(row)?.is_some())
     }
 }

@@ -272,8 +272,8 @@ impl Engine {
         let mut unsent = BTreeSet::new();
         for id in self.pending.ids().chain(self.contents.snapshots.ended()).collect::<Vec<_>>() {
             if self.path_of_row(id)?.is_some_and(|path| path.is_within(&directory))
-                // Databases wait only for files, and deletions only for databases. Two databases that waited for each
-                // other would never be sent.
+                // Databases wait only for files, and deletions only for databases. `is_unsent` does not test what a
+                // row is: it skips a database only once that is being copied or waits for files itself.
                 && self.is_database(Some(id))? == (kind == Awaited::Databases)
                 && self.is_unsent(id, kind)?
             {

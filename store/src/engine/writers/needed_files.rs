@@ -194,7 +194,8 @@ impl Engine {
         // file.
         let is_new = row.base.is_none_or(|base| base.view.place != place)
             || self.writers.reused.is_successor(id);
-        // A copy needs no other database: two databases that waited for each other would never be sent.
+        // No order is promised among databases, and `commit_order` never lets one wait for another. So the deletion of
+        // an unsent database that is read by copies (`databases.has`) spoils no copy of another.
         if is_new && !self.databases.has(id) {
             self.writers.needed.at(path).for_each(|needs| _ = needs.files.insert(id));
         }

@@ -179,8 +179,8 @@ impl Engine {
 
     /// Whether a row is a successor that may replace the deleted file only together with the databases.
     pub(super) fn goes_with_databases(&self, id: LocalId) -> Result<bool, Fatal> {
-        // A successor that is a database itself (`is_ordered_database`) waits for the files beside it. If it waited for
-        // databases too, it would wait for itself.
+        // A successor that is a database itself (`is_ordered_database`) waits for the files beside it, and for no
+        // database. It needs a new wait for each new content, which `waits_for_commits` skips for these successors.
         if !self.writers.reused.is_successor(id) || self.is_ordered_database(id) {
             return Ok(false);
         }

@@ -236,8 +236,8 @@ impl Engine {
         let side_files = self.side_files_of(&from, &row.name);
         for side in side_files.iter().filter(|side| !side.as_bytes().ends_with(b"-shm")) {
             match keep(&from, side, &to, side) {
-                // A side file that is not there has nothing to keep. After any other error, the database would count as
-                // kept without its latest commits.
+                // It has gone since it was listed, so there is nothing to keep. If other errors were passed over too,
+                // the database could count as kept without its latest commits.
                 Err(FolderError::Absent(_)) => {}
                 other => other?,
             }

@@ -51,8 +51,9 @@ impl Backlog {
         self.searched = last;
     }
 
-    /// Makes a row due. A busy or failed one waits for its round, or each change of its row would cause another
-    /// attempt. An `Unseen` one is waiting for just such a change.
+    /// Makes a row due, because a search has found it, or it has gained an account that is known to be wrong. Each new
+    /// wrong verdict restarts the search, so a busy or failed row can be found again. It still waits for its round.
+    /// An `Unseen` row has not failed, and may have new work, so it need not wait.
     pub(super) fn insert(&mut self, id: LocalId) {
         if !matches!(self.delayed.get(&id), Some(Delay::Busy | Delay::Failed(_))) {
             self.due.insert(id);

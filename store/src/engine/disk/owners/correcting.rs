@@ -81,9 +81,9 @@ impl Engine {
     }
 
     fn may_correct(&self) -> bool {
-        // `has_scanned`: the first walk judges the damage of a power outage by change times. A correction before that
-        // would give a torn file a new one, and its bytes could be sent as a user's edit.
-        // `Place`: a halt that forbids writes to the folder forbids these too.
+        // `has_scanned` is a precaution: no file is changed until the first walk has compared it with its row.
+        // `Place`: a halt that forbids writes to the folder forbids these too. That includes the walk after a power
+        // outage (`Halt::Recovering`), which judges the damage by change times.
         // `is_saved`: after a crash, a correction without its note would be sent as a user's `chown`.
         self.has_scanned() && self.may(Activity::Place) && self.disk.owners.stand_ins.is_saved()
     }

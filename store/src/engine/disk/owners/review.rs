@@ -125,9 +125,11 @@ impl Engine {
             }
         }
         let Owners { verdicts, stand_ins, .. } = &mut self.disk.owners;
-        // An older release did not note its loans. They all have notes once every use is judged (`is_complete`). With a
-        // look-up still open, a loan could stay without one, and a later account with its number would gain the files.
-        // The test for any verdict only saves writing the file of notes where there are no uses, as when root owns all.
+        // The notes of loans are lacking if their file is missing, damaged or from an older release. All loans have
+        // notes again once every use is judged (`is_complete`). With a look-up still open, a loan could stay without
+        // one, and a later account with its number would gain the files.
+        // The test for any verdict saves writing that file where there are no uses, as when root owns all. The notes
+        // then count as lacking until the first uses are judged.
         if verdicts.is_complete() && verdicts.all().next().is_some() {
             stand_ins.complete_loans();
         }
@@ -184,9 +186,9 @@ impl Engine {
             stand_ins.end_loan(kind, account, change.to);
         } else if is_wrong || stand_ins.lacks_loans() {
             // The files are about to get the number although their account is missing. Or they may have got it that way
-            // from a version that did not note its loans. Without the note, an account that gets the number later would
-            // keep the files. In any other case the number may have been the account's own, and a note would let a
-            // rename cost it its files.
+            // earlier, and the note is lost or was never made (`lacks_loans`). Without a note, an account that gets the
+            // number later would keep the files. In any other case the number may have been the account's own, and a
+            // note would let a rename cost it its files.
             self.disk.owners.lend(kind, account, change.to);
         }
         let stand_ins = &mut self.disk.owners.stand_ins;

@@ -256,8 +256,8 @@ impl StandIns {
                         entry.0 == alias && read.entries(kind).contains(entry)
                     };
                     // A placeholder is no account, and may stand for several numbers. Replacing it would let the list
-                    // be sent before their names are known. A number that reads as `who` needs no alias, and that one
-                    // could replace the alias of another account that had the number before.
+                    // be sent before their names are known. A number that reads as `who` needs no alias. Mapping `who`
+                    // to itself could replace the mapping to another account that had the number before.
                     let is_other = alias != *who && !alias.is_placeholder();
                     if is_other && !source.entries(kind).iter().any(is_own) {
                         aliases.insert((kind, alias), who);

@@ -144,7 +144,7 @@ impl Engine {
         now: pickbox_types::stat::Kind,
     ) -> PlannedChange {
         if !self.pending.is_queued(id) {
-            // It is not read yet, or not to be sent as it is. If it is a directory, the things in it wait for its future.
+            // It is not read yet, or not to be sent as it is. If it is a directory, the things in it wait too.
             return PlannedChange::Waits(Blocker::Unsettled);
         }
         let kind = if now == pickbox_types::stat::Kind::Directory {
@@ -202,12 +202,12 @@ impl Places for Drafting<'_> {
             }
             // Neither the disk nor the log has it.
             (None, ..) => Ok(PlannedChange::Stay),
-            // A change must not overtake the large files that it follows or leads to. A new directory does not wait: it
-            // may hold the large file that the others wait for. One with a `base` does, or its rename or new mode would
-            // publish it without its large files. A row that is drafted for a large file (`is_large`) does not wait:
-            // the two would wait for each other.
+            // A change must not overtake the large files that it follows or leads to.
             (Some(now), base, _)
+                // A large file and a row that it needs would wait for each other.
                 if !is_large
+                    // A new directory may hold the large file that the others wait for. One with a `base` does wait, or
+                    // its rename or new mode would publish it without its large files.
                     && (now != pickbox_types::stat::Kind::Directory || base.is_some())
                     && let Some(blocker) = engine.wait_for_offer(id)? =>
             {

@@ -308,7 +308,7 @@ impl Engine {
         {
             return Ok(true);
         }
-        // An adoption deletes nothing, so a directory can be pinned without a look inside.
+        // An adoption begins without rows, so a pin turns no move into a deletion, and the look inside is skipped.
         if stat.kind != Kind::Directory || self.lifecycle.adoption.is_some() {
             return Ok(false);
         }

@@ -102,8 +102,8 @@ impl Engine {
         self.sightings.ignoring.stale = true;
         // Only an edit of an ignore file releases the files that it ignored. After a restore they stay pinned, since a
         // secret that has spread cannot be recalled. Another node's state does not say which of the two happened, so
-        // contents that the history knows count as a restore. That includes a real edit back to an earlier text, whose
-        // files stay pinned until the admin decides.
+        // a content that the history last had in an ignore file counts as a restore. That includes a real edit back to
+        // an earlier text, whose files stay pinned until the admin decides.
         let mut edited = BTreeSet::new();
         for (id, file) in &self.sightings.ignoring.files {
             if !self.is_former_version(file.content)? {
