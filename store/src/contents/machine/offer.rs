@@ -24,9 +24,9 @@ pub(super) struct Offer {
     pub(super) hashed: Option<(ContentId, Stat)>,
     pub(super) peers: BTreeMap<NodeId, PeerCopy>,
     pub(super) own: OwnCopy,
-    /// The number of holders in the last [`ContentEvent::Held`] for the current members.
+    /// The number of holders in the last `ContentEvent::Held` for the current members.
     pub(super) reported_holders: usize,
-    /// Whether [`ContentEvent::Held`] was ever sent: since then the log may name the offer.
+    /// Whether `ContentEvent::Held` was ever sent: since then the log may name the offer.
     pub(super) was_held: bool,
     pub(super) state: OfferState,
     /// When it was opened.

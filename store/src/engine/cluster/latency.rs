@@ -2,7 +2,7 @@
 //!
 //! At most one edit a second is followed, and only while a client looks at the cluster's status. When the edit is in the
 //! log, the other nodes are asked whether they have placed it, and answer when they have
-//! ([`crate::engine::clients::waits`]). So this costs nothing while the cluster is idle or unobserved.
+//! (`clients/waits.rs`). So this costs nothing while the cluster is idle or unobserved.
 
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::name::RelPath;
