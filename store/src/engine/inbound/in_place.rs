@@ -190,7 +190,8 @@ impl Engine {
         let is_as_before =
             target.has_rights_of(&row) && self.index.record(*id)?.as_ref() == Some(record);
         let placed = if is_as_before { self.set_attributes(local, record) } else { Ok(()) };
-        // If the watcher was asked to look at the file (`awaits_look`), the row may hide a change, and is compared too.
+        // A sighting during the write leaves the row unread and waiting for a look (`awaits_look`). Its content is known
+        // now, so the comparison ends that wait at once.
         if !is_as_before || self.pending.awaits_look(local) {
             self.settle(local)?;
         }

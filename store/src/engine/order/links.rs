@@ -130,7 +130,7 @@ impl Engine {
         for name in path.iter().flat_map(RelPath::names) {
             let Some(next) = self.tables()?.at(at, &name)? else { break };
             at = next;
-            // A link on the way to its own target must not wait for itself. A row that is not in the outbox cannot be
+            // `at != link` only saves testing the link's own row twice. A row that is not in the outbox cannot be
             // drafted. Only renames count (`vacated_name`), since those can be held back for the file that takes their
             // former name, and the link would overtake them.
             if at != link
