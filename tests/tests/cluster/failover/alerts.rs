@@ -5,6 +5,7 @@ use std::process::Child;
 
 use pickbox_tests::cluster::{Browser, Cluster, HookRunner, free_pair};
 use pickbox_tests::needs::lacks;
+use pickbox_types::hook_status::HookState;
 
 use super::pinned::{fill, serve, work};
 use super::services::{await_service, own, stop};
@@ -182,13 +183,18 @@ fn lose_majority(cluster: &mut Cluster, [_, second, third]: &mut [Child; 3]) {
 fn a_host_without_a_majority_does_not_say_that_the_service_runs() {
     let mut cluster = Cluster::start(3);
     let mut owners = service(&cluster, "");
-    let _runner = alert(&cluster, 0, "once", &ONCE);
+    let mut runner = alert(&cluster, 0, "once", &ONCE);
     lose_majority(&mut cluster, &mut owners);
     let mail = await_mail(&cluster, "once", "NO-QUORUM").pop().unwrap();
     assert!(mail.starts_with("Service app may be down; Pickbox "), "{mail}");
     let (before, _) = mail.split_once("`pickbox recover --folder ").unwrap();
     assert!(before.contains("Only if you have made sure that the missing hosts"), "{mail}");
 
+    // The mail is there before its hook has ended, and the status uses the word "running" for hooks too.
+    runner.stop();
+    cluster.await_that("the end of the hook", |it| {
+        it.status(0).is_some_and(|it| it.nodes[0].hooks()[0].state == HookState::Stopped)
+    });
     for command in [&["status"][..], &["service", "list"]] {
         let (text, _) = cluster.pickbox(0, command);
         assert!(text.contains("app may be down: its state is unknown"), "{text}");
