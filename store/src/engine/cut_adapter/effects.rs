@@ -11,6 +11,7 @@ use pickbox_fs::Found;
 use pickbox_types::cuts::marks::{CutMark, Suspicion};
 use pickbox_types::name::RelPath;
 use pickbox_types::reconcile::Base;
+use pickbox_types::record::Body;
 use pickbox_types::requests::Answer;
 use pickbox_types::stat::{Kind, Stat};
 use pickbox_types::time::Time;
@@ -23,7 +24,7 @@ use crate::engine::state::Engine;
 use crate::placed::{Placed, Seen};
 
 impl Engine {
-    pub(super) fn carry_out_for_cuts(&mut self, effect: CutEffect) -> Result<(), Fatal> {
+    pub(in crate::engine) fn carry_out_for_cuts(&mut self, effect: CutEffect) -> Result<(), Fatal> {
         match effect {
             CutEffect::Watch(ask) => self.ask_watch(ask),
             CutEffect::Answer(request, answer) => (request.reply)(Answer::PauseService(answer)),
@@ -169,18 +170,8 @@ impl Engine {
     fn take_as_edit_of_log(&mut self, path: &RelPath) -> Result<(), Fatal> {
         let mut seen = self.rows().at_path(path)?.and_then(|(_, row)| row.seen);
         // A row that has seen the file keeps what it saw.
-        if seen.is_none()
-            // Unless a file is found, `seen` stays `None`, and the log's file counts as deleted here. That includes a
-            // failed look. The deletion waits for a *round* of the watcher, so the walk corrects the row first if it
-            // can see the file. If it cannot either, the other hosts lack the file until it is seen again. Writing no
-            // row would be worse: a file that has changed since the last cut would conflict with that cut's version,
-            // and lose its name to it on this disk too.
-            && let Found::Present(stat) = self.disk.folder.look(path)
-            // Sockets, devices and the like are never replicated, so they count as no file.
-            && stat.kind != Kind::Special
-        {
-            // The file has no row yet. With a wrong change time, the walk finds it changed and reads its attributes.
-            seen = Some(self.seen(Stat { ctime: Time::default(), ..stat }, None, None));
+        if seen.is_none() {
+            seen = self.first_look_at(path)?;
         }
         // The row's hash may be outdated, so the file is read again.
         if let Some(seen) = &mut seen {
@@ -188,6 +179,26 @@ impl Engine {
         }
         // If its directory has no row, nothing is written, and the file is left to the walk.
         self.base_row_on_log(path, seen).map(drop)
+    }
+
+    /// What the new row at a path has seen. `None` makes the log's file there count as deleted on this disk.
+    fn first_look_at(&mut self, path: &RelPath) -> Result<Option<Seen>, Fatal> {
+        let stat = match self.disk.folder.look(path) {
+            Found::Absent => None,
+            // Sockets, devices and the like are never replicated, so they count as no file.
+            Found::Present(stat) if stat.kind == Kind::Special => None,
+            // With a wrong change time, the walk finds the file changed and reads its attributes.
+            Found::Present(stat) => Some(Stat { ctime: Time::default(), ..stat }),
+            // A failed look must not delete the file on the other hosts. So the row assumes an unread file of the kind
+            // that the log has, which is neither sent nor replaced until a look succeeds. Writing no row is no way out:
+            // a file that has changed since the last cut would then conflict with that cut's version.
+            Found::Unknown(_) => {
+                let agreed =
+                    self.index.resolve(path)?.map_or(Ok(None), |file| self.agreed(file))?;
+                agreed.map(|agreed| unseen_stat(&agreed.view.body))
+            }
+        };
+        Ok(stat.map(|stat| self.seen(stat, None, None)))
     }
 
     /// Writes the row at a path with the log's version as its base, so that any difference between `seen` and the log
@@ -226,5 +237,28 @@ impl Engine {
         // If neither the disk nor the log has the path, the row goes.
         self.set_row(id, (row.seen.is_some() || row.base.is_some()).then_some(&row))?;
         Ok(true)
+    }
+}
+
+/// Metadata for a file that could not be looked at. No real file has inode 0, so any sighting differs from it.
+fn unseen_stat(body: &Body) -> Stat {
+    let kind = match body {
+        Body::File { .. } => Kind::File,
+        Body::Directory => Kind::Directory,
+        Body::Symlink { .. } => Kind::Symlink,
+    };
+    let never = Time::default();
+    Stat {
+        kind,
+        ino: 0,
+        btime: never,
+        size: 0,
+        mtime: never,
+        ctime: never,
+        mode: 0,
+        nlink: 1,
+        uid: 0,
+        gid: 0,
+        dev: 0,
     }
 }

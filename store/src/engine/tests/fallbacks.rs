@@ -1,5 +1,8 @@
 //! A service whose cuts have failed, between the end of its fallback to single files and its next cut.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
 use pickbox_raft_core::ids::Index;
 use pickbox_types::cuts::CutMode;
 use pickbox_types::files::{FileQuery, Transaction};
@@ -8,15 +11,17 @@ use pickbox_types::pattern::Pattern;
 use pickbox_types::requests::Query;
 use pickbox_types::rules::RuleChange;
 use pickbox_types::services::{ServiceAction, ServiceChange, TurnReport};
+use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 
 use super::files::write;
 use super::fleet::{Fleet, rel, share};
+use crate::engine::cuts::CutEffect;
 
 /// Two hosts. The first one runs a service in `app` with this token, and its large files stay on offer.
 fn service() -> (Fleet, Index) {
     let mut fleet = Fleet::of(2, Level::SERVICES);
     fleet.converge();
-    std::fs::create_dir(fleet.hosts[0].path("app")).unwrap();
+    fs::create_dir(fleet.hosts[0].path("app")).unwrap();
     share(&mut fleet, 0, "app/old", "first");
     share(&mut fleet, 0, "app/other", "other");
     // Nothing waits for cuts during an adoption, which ends with a checkpoint.
@@ -57,5 +62,42 @@ fn only_a_change_that_is_in_the_way_of_a_file_of_the_log_does_not_wait_for_cuts(
         fleet.converge();
         assert!(fleet.hosts[0].engine().lags.has_all_files_of(&rel("app")), "{path}");
         assert_eq!(fleet.hosts[1].read("app/other"), "other", "{path}");
+    }
+}
+
+/// The log has a cut whose rows were never written, and the disk fails just when cuts end.
+#[test]
+fn a_file_that_cannot_be_looked_at_when_cuts_end_is_not_deleted() {
+    for text in ["in the cut", "written after the cut"] {
+        let mut fleet = super::writers::app("in the cut");
+        let directory = fleet.hosts[0].path("app");
+        fleet.hosts[0].write("app/f", text);
+        let engine = fleet.hosts[0].engine();
+        let id = engine.resolve_local(&rel("app/f")).unwrap().unwrap();
+        engine.drop_rows_from(id).unwrap();
+
+        let mode = directory.metadata().unwrap().permissions();
+        let own = capabilities(None).unwrap();
+        fs::set_permissions(&directory, Permissions::from_mode(0o000)).unwrap();
+        // Capabilities belong to the thread. Without them, permissions bind root too.
+        set_capabilities(None, CapabilitySets { effective: CapabilitySet::empty(), ..own })
+            .unwrap();
+        let ended = CutEffect::Ended { directory: rel("app"), uneven: [rel("app/f")].into() };
+        engine.carry_out_for_cuts(ended).unwrap();
+        set_capabilities(None, own).unwrap();
+        fs::set_permissions(&directory, mode).unwrap();
+
+        // The watcher cannot read the file either, and has nothing more to report.
+        for _ in 0..10 {
+            fleet.calm(0);
+            fleet.pass(0, 1_000);
+            fleet.commit(0);
+            while fleet.deliver(0) || fleet.deliver(1) {}
+        }
+        assert!(fleet.hosts[1].engine().index.resolve(&rel("app/f")).unwrap().is_some(), "{text}");
+        fleet.converge();
+        fleet.assert_same();
+        assert_eq!(fleet.hosts[1].read("app/f"), text);
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 1, "{text}");
     }
 }
