@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
+use pickbox_raft_core::Redundancy;
 pub use pickbox_raft_core::event::{Aim, Change, ChangeRefusal, TransferFailure};
 use pickbox_raft_core::ids::{
     ClusterId, Incarnation, Index, LogPosition, NodeId, ReadId, Serial, Term,
@@ -133,6 +134,9 @@ pub enum Delivery {
     },
     /// The role of this node, the term or the known leader changed.
     Role(RoleChange),
+    /// This leader goes on without these servers, since its witness stands in. Until the next such delivery, contents
+    /// need not reach them: see [`Members::holder_sets`].
+    LeftOut(Vec<NodeId>),
     /// The log has stopped for good: the disk failed, or it was asked to stop.
     Stopped(String),
 }
@@ -192,6 +196,8 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
     /// Whether a change of the members is under way. Until it ends, the former voters count too.
     pub changing: bool,
+    /// Whether any one voter could be lost now. Only the leader of a cluster with a witness knows.
+    pub redundancy: Option<Redundancy>,
     /// The join tokens in force, including expired ones, which leaders refuse.
     pub tokens: Vec<JoinToken>,
     /// Why other members refuse this node, as texts for an operator.
@@ -213,7 +219,8 @@ pub struct Status {
 pub struct MemberStatus {
     /// The member.
     pub member: Member,
-    /// Whether messages can be sent to it now (true for this node itself).
+    /// Whether messages can be sent to it now (true for this node itself). Between a server and a witness its
+    /// messages must arrive too: they exchange nothing else that would show a link that is cut in one direction.
     pub connected: bool,
     /// The version of its program. `None` while it is not connected, or if it speaks protocol 3.
     pub version: Option<String>,

@@ -25,7 +25,7 @@ use crate::net::link::HANDSHAKE_MAX;
 use crate::net::secured::Secured;
 use crate::net::tls::{self, Pin};
 use crate::runs::Lineage;
-use crate::token::Token;
+use crate::token::{Token, TokenKind};
 use crate::{address, credentials};
 
 /// Time limit for connecting.
@@ -247,7 +247,7 @@ pub fn join(options: &JoinOptions, cancelled: &AtomicBool) -> Result<Joined, Joi
                 continue;
             }
             Ok(JoinReply::NotLeader(_)) => "there is no leader".to_owned(),
-            Ok(JoinReply::Standing(_)) => "unexpected answer".to_owned(),
+            Ok(JoinReply::Standing(_) | JoinReply::Dismissed) => "unexpected answer".to_owned(),
             Ok(JoinReply::Later) => "another membership change is in progress".to_owned(),
             Err(Failure::Passing(reason)) => reason,
             Err(Failure::Refused(reason)) if refusals < REFUSALS_MAX => {
@@ -335,17 +335,50 @@ fn send_clone_notice(
 /// # Errors
 /// When the address is invalid, nothing answers there, or it is another node.
 pub fn survey(member: &Member, me: &Identity, keys: &KeyRing) -> Result<LogStatus, SurveyError> {
-    check(&member.address)?;
-    match ask_log_status(member, me, keys) {
-        Ok(log_status) => Ok(log_status),
-        Err(Failure::Passing(reason) | Failure::Refused(reason)) => {
-            Err(SurveyError::Silent(reason))
-        }
-        Err(Failure::Final(error)) => Err(error.into()),
+    match ask_once(member, me, keys, Purpose::Survey)? {
+        JoinReply::Standing(log_status) => Ok(log_status),
+        _ => Err(SurveyError::Silent("unexpected answer".to_owned())),
     }
 }
 
-fn ask_log_status(member: &Member, me: &Identity, keys: &KeyRing) -> Result<LogStatus, Failure> {
+/// Makes a witness leave the cluster for good, on behalf of the stopped server `me`, which is about to found the cluster
+/// anew. Otherwise a lost server could return, and be a majority of the former cluster with the witness. It can be
+/// repeated.
+///
+/// # Errors
+/// When the witness cannot be asked, follows a leader, or cannot write to its disk.
+pub fn dismiss(witness: &Member, me: &Identity, keys: &KeyRing) -> Result<(), SurveyError> {
+    let reason = match ask_once(witness, me, keys, Purpose::Dismissal)? {
+        JoinReply::Dismissed => return Ok(()),
+        JoinReply::Standing(LogStatus { leader: Some(_), .. }) => {
+            "it follows a leader, so the majority is not lost"
+        }
+        JoinReply::Standing(_) => "it does not count this host as a member",
+        _ => "it cannot write to its disk",
+    };
+    Err(JoinError::Refused { address: witness.address.clone(), reason: reason.to_owned() }.into())
+}
+
+/// Makes one request of a stopped node, and returns the answer.
+fn ask_once(
+    member: &Member,
+    me: &Identity,
+    keys: &KeyRing,
+    purpose: Purpose,
+) -> Result<JoinReply, SurveyError> {
+    check(&member.address)?;
+    exchange(member, me, keys, purpose).map_err(|failure| match failure {
+        Failure::Passing(reason) | Failure::Refused(reason) => SurveyError::Silent(reason),
+        Failure::Final(error) => error.into(),
+    })
+}
+
+fn exchange(
+    member: &Member,
+    me: &Identity,
+    keys: &KeyRing,
+    purpose: Purpose,
+) -> Result<JoinReply, Failure> {
     let never = AtomicBool::new(false);
     let key =
         member.key.ok_or_else(|| Failure::Passing("the member has never connected".to_owned()))?;
@@ -362,7 +395,7 @@ fn ask_log_status(member: &Member, me: &Identity, keys: &KeyRing) -> Result<LogS
         address: String::new(),
         to: member.id,
         lineage: Lineage::default(),
-        purpose: Purpose::Survey,
+        purpose,
     };
     connection.send(hello::encode_greeting(FrameKind::Hello, &hello, protocol))?;
     match connection.receive(clock::now() + HANDSHAKE_MAX)? {
@@ -370,16 +403,18 @@ fn ask_log_status(member: &Member, me: &Identity, keys: &KeyRing) -> Result<LogS
             if hello::decode_greeting::<Welcome>(&payload, protocol).is_some() => {}
         (_, payload) => {
             return match hello::decode::<HandshakeRefusal>(&payload) {
-                Some(HandshakeRefusal::Removed { epoch, .. }) => Ok(LogStatus {
-                    cluster: me.cluster,
-                    epoch,
-                    node: member.id,
-                    name: member.name.clone(),
-                    term: Term::ZERO,
-                    last: LogPosition::default(),
-                    commit: LogPosition::default().index,
-                    leader: None,
-                }),
+                Some(HandshakeRefusal::Removed { epoch, .. }) => {
+                    Ok(JoinReply::Standing(LogStatus {
+                        cluster: me.cluster,
+                        epoch,
+                        node: member.id,
+                        name: member.name.clone(),
+                        term: Term::ZERO,
+                        last: LogPosition::default(),
+                        commit: LogPosition::default().index,
+                        leader: None,
+                    }))
+                }
                 refusal => {
                     let refusal = refusal.unwrap_or(HandshakeRefusal::Malformed);
                     Err(Failure::Refused(format!("refused: {refusal}")))
@@ -389,10 +424,7 @@ fn ask_log_status(member: &Member, me: &Identity, keys: &KeyRing) -> Result<LogS
     }
     connection.parser.enter(Phase::AwaitJoined);
     let (_, payload) = connection.receive(clock::now() + HANDSHAKE_MAX)?;
-    match hello::decode(&payload) {
-        Some(JoinReply::Standing(log_status)) => Ok(log_status),
-        _ => Err(Failure::Passing("unexpected answer".to_owned())),
-    }
+    hello::decode(&payload).ok_or_else(|| Failure::Passing("unexpected answer".to_owned()))
 }
 
 /// Why a node's status is unknown.
@@ -499,6 +531,7 @@ pub fn cluster_at(address: SocketAddr, keys: &KeyRing) -> Result<ClusterId, Stri
             proof: [0; 64],
             name: "new-node".to_owned(),
             address: address.to_string(),
+            is_witness: false,
         };
         connection.write(&[&request.encode().ok_or_else(malformed)?])?;
         let (kind, payload) = connection.receive(clock::now() + HANDSHAKE_MAX)?;
@@ -553,6 +586,7 @@ fn ask(
         proof: token.map_or([0; 64], |token| token.prove(&exporter, mine)),
         name: options.name.clone(),
         address: options.address.clone(),
+        is_witness: token.is_some_and(|token| token.kind() == TokenKind::Witness),
     };
     let request = request.encode().ok_or_else(|| {
         Failure::Final(JoinError::Taken("the name or address is too long".to_owned()))

@@ -56,6 +56,7 @@ pub mod runs;
 pub mod token;
 pub mod trace;
 pub mod wal;
+pub mod witness;
 
 pub use consensus::{Closed, Handle, Stop};
 pub use open::{Error, Options, Parts, Start, listen, open};

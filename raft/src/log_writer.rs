@@ -50,6 +50,8 @@ pub enum Job {
     /// the last checkpoint, so without the list the node would admit members that were removed
     /// since.
     Remember(Vouched),
+    /// Store the list of members of a witness that was dismissed. The answer is a [`LogEvent::Dismissed`].
+    Dismiss(Vouched),
     /// Go on with [`Wal::erase`], and answer with its result.
     Erase {
         /// The last entry that is to go.
@@ -80,6 +82,11 @@ pub enum LogEvent {
         purpose: ReadPurpose,
         /// In order, from the first requested one.
         entries: Vec<Arc<Entry>>,
+    },
+    /// The answer to [`Job::Dismiss`].
+    Dismissed {
+        /// Whether the list is durable.
+        is_stored: bool,
     },
     /// There is no disk space for the log. The jobs wait, nothing is lost, and the writer continues
     /// when there is space again.
@@ -183,7 +190,11 @@ impl<D: Disk, J: Outlet<Job>, E: Inlet<LogEvent>> LogWriter<D, J, E> {
             match job {
                 Job::Write { io, ops } => self.write(io, ops)?,
                 Job::Read(read) => self.read(&read)?,
-                Job::Remember(peers) => self.remember(&peers),
+                // A failure is harmless: the log has the members too, only later.
+                Job::Remember(peers) => _ = self.remember(&peers),
+                Job::Dismiss(peers) => {
+                    self.tell(LogEvent::Dismissed { is_stored: self.remember(&peers) })?
+                }
                 Job::Erase { through, reply } => self.erase(through, &reply)?,
                 Job::Pulse(reply) => beat(&reply),
             }
@@ -240,7 +251,7 @@ impl<D: Disk, J: Outlet<Job>, E: Inlet<LogEvent>> LogWriter<D, J, E> {
                     io = later;
                     ops.extend(more);
                 }
-                Job::Read(_) | Job::Remember(_) | Job::Erase { .. } => {
+                Job::Read(_) | Job::Remember(_) | Job::Dismiss(_) | Job::Erase { .. } => {
                     // A read must not see later writes.
                     self.held.push_front(job);
                     break;
@@ -312,11 +323,10 @@ impl<D: Disk, J: Outlet<Job>, E: Inlet<LogEvent>> LogWriter<D, J, E> {
         Ok(())
     }
 
-    /// A failure is harmless: the log has the members too, only later.
-    fn remember(&self, peers: &Vouched) {
-        if let Err(error) = roster::store(self.wal.disk(), peers) {
-            log::warn!("event=peers_not_remembered error={error:?}");
-        }
+    /// Stores the list of members, and returns whether that succeeded.
+    fn remember(&self, peers: &Vouched) -> bool {
+        let stored = roster::store(self.wal.disk(), peers);
+        stored.inspect_err(|error| log::warn!("event=peers_not_remembered error={error:?}")).is_ok()
     }
 
     fn tell(&self, event: LogEvent) -> Result<(), End> {

@@ -7,7 +7,7 @@ use std::{fmt, io};
 use crossbeam_channel::Receiver;
 use mio::Poll;
 use pickbox_raft_core::event::LogOp;
-use pickbox_raft_core::ids::{ClusterId, Epoch, Incarnation, Index, LogPosition};
+use pickbox_raft_core::ids::{ClusterId, Epoch, Incarnation, Index, LogPosition, NodeId};
 use pickbox_raft_core::limits::{ByteLimits, ENTRY_BYTES_MAX, INFLIGHT_BYTES_MAX};
 use pickbox_raft_core::members::Members;
 use pickbox_raft_core::time::Time;
@@ -32,7 +32,7 @@ use crate::net::{LocalNode, Runs, Vouched};
 use crate::token::Token;
 use crate::trace::Tracer;
 use crate::wal::{self, Wal, WalError};
-use crate::{roster, runs};
+use crate::{roster, runs, witness};
 
 /// Keeps in memory only what may be in flight, and hands over two full entries at a time. A slower
 /// peer gets its entries from the page cache.
@@ -266,7 +266,9 @@ pub fn open<D: Disk + Clone>(options: Options<'_, D>) -> Result<Parts<D>, Error>
     let incarnation = Incarnation::new(identity::random_u64()?.max(1));
     let opened = options.runs.get(&identity.node).copied();
     let lineage = runs::begin(&options.disk, incarnation, opened).map_err(Error::Disk)?;
-    let (last, applied) = (restored.last().index, options.applied);
+    let last = restored.last().index;
+    // A witness has no state machine, and needs no entry that its log has dropped.
+    let applied = if identity.node.is_witness() { restored.base() } else { options.applied };
     if applied.index > last && options.installed.is_none() {
         return Err(Error::LogBehind { applied: applied.index, last });
     }
@@ -340,10 +342,10 @@ fn recall_or_begin<D: Disk + Clone>(
     options: &Options<'_, D>,
 ) -> Result<(Identity, Wal<D>, Restored), Error> {
     identity::check_name(&options.name)?;
-    let wal_options = wal::Options::new(identity::random_u64()?);
     let Some(identity) = Identity::load(&options.disk)? else {
-        return begin(options, wal_options);
+        return begin(options);
     };
+    let wal_options = wal_options(identity.node)?;
     if identity.name != options.name {
         let (found, wanted) = (identity.name, options.name.clone());
         return Err(Error::OtherName { found, wanted });
@@ -362,10 +364,7 @@ fn recall_or_begin<D: Disk + Clone>(
 }
 
 /// Creates the state of a new node: first the log, and the identity last.
-fn begin<D: Disk + Clone>(
-    options: &Options<'_, D>,
-    wal_options: wal::Options,
-) -> Result<(Identity, Wal<D>, Restored), Error> {
+fn begin<D: Disk + Clone>(options: &Options<'_, D>) -> Result<(Identity, Wal<D>, Restored), Error> {
     let (name, address) = (options.name.clone(), options.address.clone());
     let (identity, members) = match &options.start {
         Start::Existing => return Err(Error::NoState),
@@ -399,11 +398,18 @@ fn begin<D: Disk + Clone>(
     let first = LogOp::Reset { at: LogPosition::default(), members };
     let mut restored = Restored::default();
     restored.replay(&first).map_err(io::Error::other)?;
-    let mut wal = Wal::create(options.disk.clone(), wal_options)?;
+    let mut wal = Wal::create(options.disk.clone(), wal_options(identity.node)?)?;
     wal.commit([first])?;
     identity.store(&options.disk)?;
     log::info!("new state: cluster={} node={}", identity.cluster, identity.node);
     Ok((identity, wal, restored))
+}
+
+fn wal_options(node: NodeId) -> io::Result<wal::Options> {
+    let usual = wal::Options::new(identity::random_u64()?);
+    let segment_bytes =
+        if node.is_witness() { witness::SEGMENT_BYTES } else { usual.segment_bytes };
+    Ok(wal::Options { segment_bytes, ..usual })
 }
 
 /// The log starts without members, which arrive with its entries. Until then the node trusts the

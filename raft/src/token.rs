@@ -24,6 +24,7 @@ use crate::identity::random_bytes;
 /// The beginning of the line: name and version of the format.
 const PREFIX: &str = "pickbox-join-1";
 const MIRROR_PREFIX: &str = "pickbox-mirror-1";
+const WITNESS_PREFIX: &str = "pickbox-witness-1";
 /// Longest line; longer ones are refused.
 pub const LINE_BYTES_MAX: usize = 512;
 /// The most uses of one token: half of the keys that a cluster can list.
@@ -34,6 +35,7 @@ const ADDRESS_BYTES_MAX: usize = 256;
 const SEED_LABEL: &[u8] = b"pickbox join token seed 1";
 const USE_LABEL: &[u8] = b"pickbox join token use 1";
 const MIRROR_SEED_LABEL: &[u8] = b"pickbox mirror token seed 1";
+const WITNESS_SEED_LABEL: &[u8] = b"pickbox witness token seed 1";
 const PROOF_LABEL: &[u8] = b"pickbox join proof 1";
 
 /// What a token admits. The same secret gives another key for each kind, so one cannot pass for the other.
@@ -43,6 +45,8 @@ pub enum TokenKind {
     Member,
     /// A mirror.
     Mirror,
+    /// A witness.
+    Witness,
 }
 
 impl TokenKind {
@@ -50,6 +54,7 @@ impl TokenKind {
         match self {
             Self::Member => PREFIX,
             Self::Mirror => MIRROR_PREFIX,
+            Self::Witness => WITNESS_PREFIX,
         }
     }
 
@@ -57,6 +62,7 @@ impl TokenKind {
         match self {
             Self::Member => SEED_LABEL,
             Self::Mirror => MIRROR_SEED_LABEL,
+            Self::Witness => WITNESS_SEED_LABEL,
         }
     }
 }
@@ -100,6 +106,12 @@ impl Token {
     #[must_use]
     pub fn for_mirrors(self) -> Self {
         Self { kind: TokenKind::Mirror, ..self }
+    }
+
+    /// Turns a new token into one for a witness.
+    #[must_use]
+    pub fn for_witness(self) -> Self {
+        Self { kind: TokenKind::Witness, ..self }
     }
 
     /// What it admits.
@@ -148,7 +160,7 @@ impl Token {
             return None;
         }
         let (prefix, rest) = line.trim().split_once('/')?;
-        let kinds = [TokenKind::Member, TokenKind::Mirror];
+        let kinds = [TokenKind::Member, TokenKind::Mirror, TokenKind::Witness];
         let kind = kinds.into_iter().find(|kind| kind.prefix() == prefix)?;
         let mut parts = rest.split('/');
         let address = parts.next().filter(|address| !address.is_empty())?.to_owned();

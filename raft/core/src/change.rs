@@ -8,6 +8,7 @@ use crate::event::{Aim, Change, ChangeRefusal, JoinAuthorization};
 use crate::ids::{Fingerprint, Index, NodeId, TokenId};
 use crate::limits::{DEPARTED_MAX, MEMBERS_MAX, NAME_BYTES_MAX, TOKENS_MAX};
 use crate::members::{Departed, JoinToken, Member, MemberRole, Members};
+use crate::witness::SERVERS_WITHOUT_WITNESS;
 
 /// The result of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +27,19 @@ struct Joiner<'a> {
     address: &'a str,
     key: Fingerprint,
     warrant: JoinAuthorization,
+}
+
+/// What a new member is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Server,
+    Witness,
+}
+
+impl Kind {
+    const fn of(id: NodeId) -> Self {
+        if id.is_witness() { Self::Witness } else { Self::Server }
+    }
 }
 
 impl Members {
@@ -75,16 +89,22 @@ impl Members {
             (Some(member), Aim::Learner) => {
                 Ok(Changed { members: self.clone(), member: member.clone() })
             }
-            (None, Aim::Voter) => {
-                self.grown(name, address, None, MemberRole::Staging { replaces: None })
+            (None, Aim::Voter) => self.grown(
+                name,
+                address,
+                None,
+                MemberRole::Staging { replaces: None },
+                Kind::Server,
+            ),
+            (None, Aim::Learner) => {
+                self.grown(name, address, None, MemberRole::Learner, Kind::Server)
             }
-            (None, Aim::Learner) => self.grown(name, address, None, MemberRole::Learner),
         }
     }
 
     /// Admits a node. With the key of a listed member it returns as that member. A node of the same
     /// user needs no token. A token admits one node; under the name of a member that has a key,
-    /// only if the token was made for that name.
+    /// only if the token was made for that name. Only a token for a witness admits one.
     fn joined(
         &self,
         joiner: Joiner<'_>,
@@ -96,6 +116,7 @@ impl Members {
         let former = self.members.iter().find(|member| member.name == name);
         let is_listed = former.is_some_and(|former| former.key == Some(key));
         let mut next = self.clone();
+        let mut kind = Kind::Server;
         match warrant {
             JoinAuthorization::Listed if !is_listed => return Err(ChangeRefusal::NotListed),
             JoinAuthorization::Listed | JoinAuthorization::SameUser => {}
@@ -110,11 +131,22 @@ impl Members {
                     return Err(ChangeRefusal::Taken(former.clone()));
                 }
                 next.tokens.retain(|token| token.public_key != public_key);
+                kind = Kind::of(token.issued_by);
             }
         }
         let Some(former) = former else {
-            return next.grown(name, address, Some(key), MemberRole::Staging { replaces: None });
+            return next.grown(
+                name,
+                address,
+                Some(key),
+                MemberRole::Staging { replaces: None },
+                kind,
+            );
         };
+        // A witness must not come back as a server, which can read everything, nor take the place of one.
+        if Kind::of(former.id) != kind {
+            return Err(ChangeRefusal::Taken(former.clone()));
+        }
         if is_connected(former.id) {
             return Err(ChangeRefusal::Connected(former.clone()));
         }
@@ -123,7 +155,7 @@ impl Members {
             MemberRole::Voter => MemberRole::Staging { replaces: Some(former.id) },
             MemberRole::Staging { replaces } => MemberRole::Staging { replaces },
         };
-        next.without(former.id, at).grown(name, address, Some(key), role)
+        next.without(former.id, at).grown(name, address, Some(key), role, kind)
     }
 
     /// Lists another node to replace `old`. It gets its key when it joins.
@@ -142,7 +174,7 @@ impl Members {
         let again = |m: &&Member| m.name == name && m.address == address && m.role == role;
         match self.members.iter().find(again) {
             Some(member) => Ok(Changed { members: self.clone(), member: member.clone() }),
-            None => self.grown(name, address, None, role),
+            None => self.grown(name, address, None, role, Kind::Server),
         }
     }
 
@@ -163,7 +195,7 @@ impl Members {
         };
         let mut next = self.clone();
         next.members.retain(|member| member.id != former.id);
-        next.grown(&former.name, address, former.key, role)
+        next.grown(&former.name, address, former.key, role, Kind::of(former.id))
     }
 
     fn removed(&self, id: NodeId, at: Index) -> Result<Changed, ChangeRefusal> {
@@ -191,7 +223,7 @@ impl Members {
             return Err(ChangeRefusal::TooManyTokens);
         }
         members.tokens.push(token.clone());
-        members.about(token.issued_by)
+        members.about(token.issued_by.unmarked())
     }
 
     fn without_token(&self, id: TokenId) -> Result<Changed, ChangeRefusal> {
@@ -199,7 +231,7 @@ impl Members {
         let issued_by = token.ok_or(ChangeRefusal::NoSuchToken)?.issued_by;
         let mut members = self.clone();
         members.tokens.retain(|token| token.id() != id);
-        members.about(issued_by)
+        members.about(issued_by.unmarked())
     }
 
     fn about(self, id: NodeId) -> Result<Changed, ChangeRefusal> {
@@ -227,6 +259,7 @@ impl Members {
         address: &str,
         key: Option<Fingerprint>,
         role: MemberRole,
+        kind: Kind,
     ) -> Result<Changed, ChangeRefusal> {
         check(name)?;
         check(address)?;
@@ -234,18 +267,32 @@ impl Members {
         if self.members.len() >= MEMBERS_MAX {
             return Err(ChangeRefusal::TooMany);
         }
+        let id = match kind {
+            Kind::Server => self.next_id,
+            Kind::Witness => self.number_for_witness()?,
+        };
         let mut members = self.clone();
-        let id = members.next_id;
         let (name, address) = (String::from(name), String::from(address));
         let member = Member { id, name, address, role, key };
         members.members.push(member.clone());
-        members.next_id = id.next();
+        members.members.sort_by_key(|member| member.id);
+        members.next_id = self.next_id.next();
         members.departed.retain(|departed| Some(departed.key) != key);
         members.with_a_voter(member)
     }
 
+    /// The number of a new witness, if the cluster has a use for one.
+    fn number_for_witness(&self) -> Result<NodeId, ChangeRefusal> {
+        // Two witnesses could be a majority without any server.
+        self.check_free(|other| other.id.is_witness())?;
+        if self.voting_servers().count() >= SERVERS_WITHOUT_WITNESS {
+            return Err(ChangeRefusal::TooMany);
+        }
+        Ok(self.next_id.as_witness())
+    }
+
     /// Returns these members without one, which the entry at `at` removes.
-    fn without(&self, id: NodeId, at: Index) -> Self {
+    pub(crate) fn without(&self, id: NodeId, at: Index) -> Self {
         let mut members = self.clone();
         members.members.retain(|member| member.id != id);
         if let Some(key) = self.get(id).and_then(|member| member.key) {
@@ -257,7 +304,7 @@ impl Members {
     }
 
     fn with_a_voter(self, member: Member) -> Result<Changed, ChangeRefusal> {
-        let has_voter = self.voters().next().is_some();
+        let has_voter = self.voting_servers().next().is_some();
         if has_voter {
             Ok(Changed { members: self, member })
         } else {

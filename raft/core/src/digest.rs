@@ -17,6 +17,7 @@ use crate::progress::Peer;
 use crate::reads::PendingRead;
 use crate::role::{Candidate, Follower, KnownLeader, Leader, RoleState, Transfer};
 use crate::time::Time;
+use crate::witness::{Pace, WitnessFeed};
 
 impl Core {
     /// Feeds to `hasher` everything that determines this node's further behaviour, except
@@ -106,7 +107,9 @@ impl Leader {
             transfer,
             uncommitted_bytes,
             slow_disk_pause_until,
+            witness: WitnessFeed { released, next_batch, unshared, left_out },
         } = self;
+        (released, next_batch.map(|due| from(now, due)), unshared, left_out).hash(hasher);
         for peer in peers {
             peer.digest(now, hasher);
         }
@@ -135,7 +138,9 @@ impl Peer {
             commit_sent,
             goal,
             reading,
+            pace: Pace { owed, is_late },
         } = self;
+        (owed.map(|(index, since)| (index, from(now, since))), is_late).hash(hasher);
         (id, matched, next, flow, from(now, *heard), answered).hash(hasher);
         (round, applied, placed, sync_time, commit_sent, reading).hash(hasher);
         goal.map(|(index, began)| (index, from(now, began))).hash(hasher);

@@ -58,12 +58,12 @@ impl Core {
         }
     }
 
-    /// Whether this node may campaign: it is a voter, its disk works, and its state machine reaches
+    /// Whether this node may campaign: it is a voter and no witness, its disk works, and its state machine reaches
     /// the log and needs no whole state.
     fn may_campaign(&self) -> bool {
         let whole = self.apply_queue.emitted() >= self.log.base().index
             && self.apply_queue.awaiting.is_none();
-        whole && !self.is_disk_stalled() && self.may_be_needed()
+        whole && !self.config.id.is_witness() && !self.is_disk_stalled() && self.may_be_needed()
     }
 
     /// Whether this node is a voter, or was one before the last change and does not know that

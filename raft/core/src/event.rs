@@ -182,13 +182,13 @@ pub enum ChangeRefusal {
         /// The entry that has to be committed first.
         at: Index,
     },
-    /// The name belongs to another address, or the address to another name.
+    /// The name belongs to another address, or the address to another name, or this member is the witness already.
     Taken(Member),
     /// A member of that name is connected, and two nodes cannot share a name.
     Connected(Member),
     /// No member has that number.
     NoSuchMember(NodeId),
-    /// It would remove the last voter.
+    /// It would remove the last voter that can lead.
     LastVoter,
     /// The leader hears too few of the new voters for a majority.
     TooFew {
@@ -201,7 +201,7 @@ pub enum ChangeRefusal {
     },
     /// The name or the address is empty or too long.
     Invalid,
-    /// There are [`crate::limits::MEMBERS_MAX`] members.
+    /// There are [`crate::limits::MEMBERS_MAX`] members, or too many servers for a witness.
     TooMany,
     /// The join token does not exist: it was used, revoked, has expired, or never existed.
     NoSuchToken,

@@ -31,7 +31,7 @@ impl Core {
         let RoleState::Leader(leader) = &self.role else { return None };
         let members = self.log.members();
         // During a joint change a voter that is leaving must not become leader.
-        let may_lead = |id| members.get(id).is_some_and(|member| member.role.is_voter());
+        let may_lead = |id| members.voting_servers().any(|server| server == id);
         let voters = leader
             .peers
             .iter()

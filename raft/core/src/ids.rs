@@ -62,6 +62,31 @@ number! {
     /// never reused. People know nodes by name ([`crate::members::Member::name`]).
     NodeId
 }
+
+impl NodeId {
+    /// Marks the number of a witness. Such a number is above [`Self::MAX`], so no other member can have it, and a
+    /// version that knows no witnesses rejects the list of members.
+    const WITNESS_BIT: u64 = Self::MAX.0;
+
+    /// Whether this is the number of a witness: a member that votes, but stores no proposals and never leads.
+    #[must_use]
+    pub const fn is_witness(self) -> bool {
+        self.0 > Self::WITNESS_BIT
+    }
+
+    /// This number, marked as that of a witness.
+    #[must_use]
+    pub const fn as_witness(self) -> Self {
+        Self(self.0 | Self::WITNESS_BIT)
+    }
+
+    /// This number without the mark of a witness. It is unique too, and is the one to show to people.
+    #[must_use]
+    pub const fn unmarked(self) -> Self {
+        if self.is_witness() { Self(self.0 - Self::WITNESS_BIT) } else { self }
+    }
+}
+
 number! {
     /// A Raft term (Raft paper, 5.1).
     Term

@@ -14,6 +14,7 @@ use crate::machine::Core;
 use crate::message::{Body, ProposalRefusal};
 use crate::progress::{Flow, Peer};
 use crate::role::{Leader, RoleState};
+use crate::witness::WitnessFeed;
 
 impl Core {
     pub(crate) fn become_leader(&mut self) {
@@ -31,6 +32,7 @@ impl Core {
             transfer: None,
             uncommitted_bytes: 0,
             slow_disk_pause_until: self.slow_disk_pause(),
+            witness: WitnessFeed::default(),
         });
         self.announce(RoleReason::Elected);
         self.refresh_peers();
@@ -107,8 +109,9 @@ impl Core {
         if leader.transfer.is_some() || (waiting > 0 && waiting + bytes > bytes_max) {
             return Err(ProposalRefusal::Busy);
         }
-        let suffice =
-            |holders: &Vec<_>| self.log.members().has_majority(|id| holders.contains(&id));
+        let suffice = |holders: &Vec<_>| {
+            self.log.members().are_enough_holders(holders, &leader.witness.left_out)
+        };
         if !proposal.holders.as_ref().is_none_or(suffice) {
             return Err(ProposalRefusal::NeedHolders);
         }
@@ -178,18 +181,22 @@ impl Core {
     /// Sends entries to a peer until its window is full.
     pub(crate) fn replicate(&mut self, to: NodeId) {
         let window = self.config.limits.inflight_bytes;
+        let last = self.last_for(to);
         loop {
             let RoleState::Leader(leader) = &mut self.role else { return };
             let Some(peer) = leader.peer_mut(to).filter(|peer| peer.may_send(window)) else {
                 return;
             };
             let from = peer.next;
+            if from > last && matches!(peer.flow, Flow::Replicate(_)) {
+                // It was sent all that it should have. For a witness, the log may have dropped later entries.
+                return;
+            }
             if from <= self.log.base().index {
                 let at_least = self.log.base();
                 peer.flow = Flow::Snapshot { at_least };
                 return self.send(to, Body::InstallState { at_least });
             }
-            let last = self.log.last().index;
             let bytes_max = self.config.limits.message_bytes;
             let end = self.log.fit(from, last, bytes_max, MESSAGE_ENTRIES_MAX);
             let Some(end) = end else {
@@ -199,6 +206,10 @@ impl Core {
                 }
                 return;
             };
+            if to.is_witness() {
+                self.send_append(to, self.blank_entries(from, end));
+                continue;
+            }
             let Some(entries) = self.log.recent(from, end) else {
                 if !core::mem::replace(&mut peer.reading, true) {
                     let purpose = ReadPurpose::Peer(to);
@@ -311,7 +322,7 @@ impl Core {
 
     /// A peer answered a heartbeat. What it did not acknowledge may be lost.
     fn on_heartbeat_reply(&mut self, id: NodeId) {
-        let last = self.log.last().index;
+        let last = self.last_for(id);
         let RoleState::Leader(leader) = &mut self.role else { return };
         let Some(peer) = leader.peer_mut(id) else { return };
         match &mut peer.flow {
@@ -333,6 +344,7 @@ impl Core {
         self.send_commit(id);
         self.continue_transfer();
         self.promote_learner(id);
+        self.retire_witness();
     }
 
     /// With nothing new to send, finds out by an empty append whether entries were lost.

@@ -60,6 +60,7 @@ mod reads;
 mod restored;
 mod role;
 pub mod time;
+mod witness;
 
 pub use change::Changed;
 pub use event::{CoreEvent, Event, Output};
@@ -68,3 +69,4 @@ pub use quorum::VoteResult;
 /// The same as [`VoteResult`], for programs that know it by this name.
 pub use quorum::VoteResult as Tally;
 pub use restored::Restored;
+pub use witness::Redundancy;

@@ -41,7 +41,7 @@ pub enum Payload {
 /// The content of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Content {
-    /// A new leader's first entry (Raft paper, 8).
+    /// A new leader's first entry (Raft paper, 8). In the log of a witness it also stands for each proposal.
     Noop,
     /// A change of the members.
     Members(Members),

@@ -77,6 +77,11 @@ impl LogView {
         known.map_or(&self.base_members, |(_, members)| members)
     }
 
+    /// The list in the entry at `index`, if that is a `Members` entry.
+    pub(crate) fn members_set_by(&self, index: Index) -> Option<&Members> {
+        self.members.iter().find(|(at, _)| *at == index).map(|(_, members)| members)
+    }
+
     /// The term of the entry at `index`, `base` included; `None` outside the log.
     pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
         if index == self.base.index {

@@ -161,6 +161,7 @@ impl Core {
         self.now = self.now.max(now);
         core::mem::swap(&mut self.out, output);
         self.dispatch(event);
+        self.feed_witness();
         self.emit_committed();
         if core::mem::take(&mut self.members_changed) {
             self.announce(RoleReason::MembersChanged);
@@ -367,6 +368,10 @@ impl Core {
         if term > Term::MAX || !body.is_plausible() {
             // No counter gets this high. The sender is broken, and its message could break this
             // node too.
+            return;
+        }
+        // A witness only answers. It must not propose or read, and least of all act as a leader.
+        if from.is_witness() && !body.is_answer() {
             return;
         }
         // Not bound to a term: a proposal may be late, and a read is confirmed separately.

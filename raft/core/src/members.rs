@@ -59,7 +59,7 @@ pub struct JoinToken {
     pub issued_at: u64,
     /// Seconds since 1970. From then on leaders refuse the token.
     pub expires_at: u64,
-    /// The member where it was made.
+    /// The member where it was made. In a token for a witness the number is [marked](NodeId::as_witness).
     pub issued_by: NodeId,
 }
 
@@ -68,6 +68,12 @@ impl JoinToken {
     #[must_use]
     pub fn id(&self) -> TokenId {
         TokenId::of(&self.public_key)
+    }
+
+    /// Whether it admits a witness, and no server.
+    #[must_use]
+    pub const fn is_for_witness(&self) -> bool {
+        self.issued_by.is_witness()
     }
 }
 
@@ -142,12 +148,12 @@ impl Members {
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let ordered = |list: &[Member]| list.is_sorted_by(|one, other| one.id < other.id);
-        let given_out = |member: &Member| member.id != NodeId::ZERO && member.id < self.next_id;
+        let given_out = |member: &Member| self.has_given_out(member.id);
         let outgoing = |member: &Member| self.outgoing_voters.contains(&member.id);
         let fits = self.tokens.len() <= TOKENS_MAX && self.departed.len() <= DEPARTED_MAX;
         let is_short = |text: &str| text.len() <= NAME_BYTES_MAX;
         fits && self.next_id <= NodeId::MAX
-            && self.voters().next().is_some()
+            && self.voting_servers().next().is_some()
             && ordered(&self.members)
             && self.peers().all(given_out)
             // During a change up to as many members may be leaving.
@@ -173,7 +179,11 @@ impl Members {
     /// [`crate::Core::committed_members`].
     #[must_use]
     pub fn has_removed(&self, id: NodeId) -> bool {
-        id != NodeId::ZERO && id < self.next_id && self.peers().all(|member| member.id != id)
+        self.has_given_out(id) && self.peers().all(|member| member.id != id)
+    }
+
+    fn has_given_out(&self, id: NodeId) -> bool {
+        id != NodeId::ZERO && id.unmarked() < self.next_id
     }
 
     /// The member with this key, including old voters that are leaving.

@@ -25,6 +25,7 @@ use crate::members::{Member, Members};
 use crate::message::Body;
 use crate::progress::Peer;
 use crate::role::{Leader, PendingChange, RoleState};
+use crate::witness::SERVERS_WITHOUT_WITNESS;
 
 impl Core {
     pub(crate) fn on_change(&mut self, request: ChangeId, change: &Change) {
@@ -180,6 +181,19 @@ impl Core {
         let caught_up = round.is_some_and(|took| took < self.election_timeout());
         let RoleState::Leader(leader) = &self.role else { return };
         if caught_up && self.may_change_members(leader) && self.check_reach(&target).is_ok() {
+            self.set_members(target);
+        }
+    }
+
+    /// Removes the witness once a third server votes. It stays while a server is away: the new one may be meant to
+    /// replace that, and the two that remain need the witness.
+    pub(crate) fn retire_witness(&mut self) {
+        let RoleState::Leader(leader) = &self.role else { return };
+        let members = self.log.members();
+        let Some(witness) = members.witness() else { return };
+        let present = members.voting_servers().filter(|id| self.is_reachable(*id)).count();
+        if present >= SERVERS_WITHOUT_WITNESS && self.may_change_members(leader) {
+            let target = members.without(witness, self.log.last().index.next());
             self.set_members(target);
         }
     }

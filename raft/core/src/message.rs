@@ -155,6 +155,18 @@ impl Body {
         }
     }
 
+    /// Whether a follower sends this in answer to a leader or a candidate.
+    pub(crate) const fn is_answer(&self) -> bool {
+        matches!(
+            self,
+            Self::VoteReply { .. }
+                | Self::Appended { .. }
+                | Self::AppendRejected { .. }
+                | Self::CommittedTo { .. }
+                | Self::HeartbeatReply { .. }
+        )
+    }
+
     /// Whether this message is valid only in its own term. Proposals and reads are not bound to it:
     /// a proposal may be late, and a read is confirmed separately.
     #[must_use]

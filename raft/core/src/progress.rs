@@ -6,6 +6,7 @@ use core::time::Duration;
 use crate::ids::{Index, LogPosition, NodeId};
 use crate::limits::INFLIGHT_MESSAGES_MAX;
 use crate::time::Time;
+use crate::witness::Pace;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
@@ -32,6 +33,8 @@ pub(crate) struct Peer {
     pub(crate) goal: Option<(Index, Time)>,
     /// Whether old entries for it are being read from disk.
     pub(crate) reading: bool,
+    /// Followed only in a cluster with a witness.
+    pub(crate) pace: Pace,
 }
 
 /// How entries are sent to a peer.
@@ -88,6 +91,7 @@ impl Peer {
             commit_sent: Index::ZERO,
             goal: None,
             reading: false,
+            pace: Pace::default(),
         }
     }
 

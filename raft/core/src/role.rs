@@ -8,6 +8,7 @@ use crate::members::Member;
 use crate::message::{Ballot, VoteAnswer};
 use crate::progress::Peer;
 use crate::time::Time;
+use crate::witness::WitnessFeed;
 
 #[derive(Clone, Debug)]
 pub(crate) enum RoleState {
@@ -66,6 +67,7 @@ pub(crate) struct Leader {
     pub(crate) uncommitted_bytes: u64,
     /// No search for a faster disk before this.
     pub(crate) slow_disk_pause_until: Time,
+    pub(crate) witness: WitnessFeed,
 }
 
 impl Leader {

@@ -94,7 +94,7 @@ fn apply(deliveries: &Receiver<Delivery>, handle: &Handle, seen: &Mutex<AppliedS
             Delivery::Refused { serial, reason } => seen.refused.push((serial, reason)),
             Delivery::Read { id, index } => drop(seen.reads.insert(id, index)),
             Delivery::Stopped(text) => seen.stopped = Some(text),
-            Delivery::NeedState { .. } | Delivery::Role(_) => {}
+            Delivery::NeedState { .. } | Delivery::Role(_) | Delivery::LeftOut(_) => {}
         }
     }
 }

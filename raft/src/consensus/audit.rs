@@ -46,7 +46,7 @@ fn differences(before: &Members, after: &Members) -> Vec<String> {
     for token in &after.tokens {
         if before.token(&token.public_key).is_none() {
             let name = token.name.as_deref().unwrap_or("-");
-            let (id, by, over) = (token.id(), token.issued_by, token.expires_at);
+            let (id, by, over) = (token.id(), token.issued_by.unmarked(), token.expires_at);
             lines.push(format!("event=token_issued token={id} name={name} by={by} until={over}"));
         }
     }

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::Sender;
 use pickbox_raft_core::event::{Change, ChangeId, ChangeRefusal, TransferFailure};
-use pickbox_raft_core::ids::{Incarnation, NodeId};
-use pickbox_raft_core::members::Member;
+use pickbox_raft_core::ids::{Incarnation, LogPosition, NodeId};
+use pickbox_raft_core::members::{Member, Members};
 use serde::{Deserialize, Serialize};
 
 use crate::net::Vouched;
@@ -121,6 +121,13 @@ pub(crate) enum ForwardedRequest {
     },
     /// The sender is making progress with a long entry or with a state.
     Receiving,
+    /// For a witness, in place of a whole state: a committed position from which its log can go on.
+    Position {
+        /// The position.
+        at: LogPosition,
+        /// The members as of that.
+        members: Members,
+    },
 }
 
 /// A pending request.

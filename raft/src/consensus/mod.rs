@@ -20,7 +20,7 @@ use pickbox_raft_core::event::{
 use pickbox_raft_core::ids::{Incarnation, Index, NodeId};
 use pickbox_raft_core::log::{Content, Entry, Payload};
 use pickbox_raft_core::members::{Member, MemberRole, Members};
-use pickbox_raft_core::message::Message;
+use pickbox_raft_core::message::{Body, Message};
 use pickbox_raft_core::time::Time;
 use pickbox_raft_core::{Core, CoreEvent, Output};
 use pickbox_support::clock;
@@ -49,6 +49,7 @@ mod progress;
 mod rejections;
 mod request_handling;
 mod stalls;
+mod witnessing;
 
 use apply_channel::ApplyChannel;
 use audit::Audit;
@@ -63,6 +64,7 @@ use outstanding::{Attempt, Outstanding};
 use port::LogPort;
 use rejections::{RejectionContext, Rejections};
 use stalls::{Lag, Reception};
+use witnessing::Witnessing;
 
 /// Commands handled in one turn, before the sockets are served again.
 const COMMANDS_PER_TURN: usize = 256;
@@ -151,6 +153,7 @@ pub struct Consensus {
     /// Set after a request to stop: the time limit for handing over leadership.
     stop_by: Option<Instant>,
     metrics: Metrics,
+    witnessing: Witnessing,
 }
 
 /// The parts of a [`Consensus`].
@@ -199,6 +202,7 @@ impl Consensus {
             asked: BTreeSet::new(),
             stop_by: None,
             metrics: Metrics::default(),
+            witnessing: Witnessing::default(),
         };
         (consensus, deliveries)
     }
@@ -239,6 +243,7 @@ impl Consensus {
         self.propose();
         self.follow_moves();
         self.poll_requests();
+        self.follow_witness();
         self.carry_out_output()?;
         self.measure_latency();
         self.follow_progress();
@@ -257,8 +262,9 @@ impl Consensus {
         let (core, own) = (&self.core, self.placed);
         let there = |id| core.peer(id).map_or(Index::ZERO, |peer| peer.placed);
         let placed = || {
-            let others = core.members().members.iter().filter(|member| member.id != core.id());
-            others.map(|member| there(member.id)).fold(own, Index::min)
+            let others = core.members().members.iter().map(|member| member.id);
+            let servers = others.filter(|id| *id != core.id() && !id.is_witness());
+            servers.map(there).fold(own, Index::min)
         };
         self.metrics.track(core.last().index, placed, clock::now());
     }
@@ -320,6 +326,7 @@ impl Consensus {
                 let log_status = JoinReply::Standing(self.log_status());
                 self.transport.answer(connection, &log_status);
             }
+            TransportEvent::Dismissal { connection, by } => self.dismiss(connection, by),
             TransportEvent::Unknown => self.ask_for_peers(),
             TransportEvent::Part(from) => {
                 if self.transport.hears(from) {
@@ -338,6 +345,11 @@ impl Consensus {
                     self.send_forwarded(member, &ForwardedRequest::AskAlive(run));
                 }
             }
+            // A witness knows no runs of the servers, so it has no grounds to make one give up its state.
+            TransportEvent::Refused(
+                by,
+                PermanentRejection::Cloned | PermanentRejection::OldState,
+            ) if by.is_witness() => {}
             TransportEvent::Refused(_, PermanentRejection::Cloned) if !self.is_chosen_run() => {
                 return Err(Stop::Cloned { members: Box::new(self.core.members().clone()) });
             }
@@ -400,6 +412,7 @@ impl Consensus {
                 LogEvent::Read { purpose, entries } => {
                     self.step(CoreEvent::LogRead { purpose, entries });
                 }
+                LogEvent::Dismissed { is_stored } => self.on_dismissal_stored(is_stored),
                 LogEvent::Full(text) => {
                     self.metrics.log_full += 1;
                     self.metrics.is_log_full = true;
@@ -528,6 +541,9 @@ impl Consensus {
         })?;
         for message in &output.messages {
             self.send(message);
+            if message.to.is_witness() && matches!(message.body, Body::InstallState { .. }) {
+                self.send_position(message.to);
+            }
         }
         if let Some(Handover { to, reason }) = output.handover {
             log::info!("event=handover node={} to={to} reason={reason:?}", self.core.id());
@@ -543,7 +559,10 @@ impl Consensus {
             // Another leader may have had the entries that the former one lacked.
             self.reception.end_state();
         }
-        self.apply_channel.push_entries(output.committed);
+        let has_state_machine = !self.core.id().is_witness();
+        if has_state_machine {
+            self.apply_channel.push_entries(output.committed);
+        }
         for ReadAnswer { id, index } in output.reads {
             self.apply_channel.push(Delivery::Read { id, index });
         }
@@ -556,7 +575,7 @@ impl Consensus {
         for ChangeAnswer { request, result } in output.changes {
             self.on_outcome(request, Outcome::Changed(result));
         }
-        if let Some(need) = output.need_state {
+        if let Some(need) = output.need_state.filter(|_| has_state_machine) {
             self.reception.await_state(self.transport.bulk_bytes_received(), clock::now());
             self.apply_channel
                 .push(Delivery::NeedState { from: need.from, at_least: need.at_least });
@@ -643,7 +662,7 @@ impl Consensus {
             let peer = self.core.peer(member.id);
             MemberStatus {
                 member: member_for_status(member, committed),
-                connected: own || self.transport.is_connected(member.id),
+                connected: own || self.is_in_touch(member.id),
                 version: self.transport.version(member.id),
                 clone_at: self.transport.clone_of(member.id).map(str::to_owned),
                 matched: peer.map(|peer| peer.matched).unwrap_or_default(),
@@ -666,6 +685,7 @@ impl Consensus {
             first: self.core.base().index.next(),
             members: members.collect(),
             changing: self.core.is_changing_members(),
+            redundancy: self.core.redundancy(),
             tokens: self.core.members().tokens.clone(),
             alarms: self.alarms(),
             is_log_full: self.metrics.is_log_full,
@@ -673,6 +693,13 @@ impl Consensus {
             is_excluded: self.is_excluded(),
             counters: self.counters(),
         }
+    }
+
+    /// See [`MemberStatus::connected`].
+    fn is_in_touch(&self, member: NodeId) -> bool {
+        let needs_both_ways = member.is_witness() || self.core.id().is_witness();
+        self.transport.is_connected(member)
+            && (!needs_both_ways || self.transport.connected_run(member).is_some())
     }
 
     /// According to the members committed here, or to a member that knows more.

@@ -14,7 +14,7 @@ impl Consensus {
     pub(super) fn follow_progress(&mut self) {
         let (core, now) = (&self.core, clock::now());
         // Only a leader has peers.
-        let behind = |id| core.peer(id).filter(|peer| peer.matched < core.last().index);
+        let behind = |id| core.peer(id).filter(|peer| peer.matched < core.last_for(id));
         self.lags.retain(|id, _| behind(*id).is_some());
         for id in core.members().members.iter().map(|member| member.id) {
             let Some(peer) = behind(id) else { continue };

@@ -102,8 +102,12 @@ impl Rejections {
     /// Whether enough members say that this node's state is an old one: a majority, or all others
     /// if there are fewer. A single one may be wrong, and the state is given up for good.
     pub(crate) fn agree_on_old_state(&self, members: &Members, me: NodeId) -> bool {
-        let others = members.voters().filter(|id| *id != me).count();
-        let needed = (members.voters().count() / 2 + 1).min(others).max(1);
+        // A witness knows no runs, so it never says this.
+        let others = members.voting_servers().filter(|id| *id != me).count();
+        let enough = (members.voters().count() / 2 + 1).min(others).max(1);
+        // A witness has little to give up. And the server that does not know better may be the one that is behind,
+        // which an old witness would elect.
+        let needed = if me.is_witness() { 1 } else { enough };
         self.0.values().filter(|rejection| rejection.why == PermanentRejection::OldState).count()
             >= needed
     }

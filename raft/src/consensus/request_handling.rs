@@ -10,8 +10,8 @@ use pickbox_raft_core::ids::{Fingerprint, NodeId};
 use pickbox_raft_core::members::Member;
 use pickbox_support::clock;
 
-use super::Consensus;
 use super::membership_requests::{ForwardedRequest, Outcome, RequestedAction, Requester, unknown};
+use super::{Consensus, witnessing};
 use crate::address;
 use crate::identity::check_name;
 use crate::join::STOP_IT_FIRST;
@@ -52,6 +52,10 @@ impl Consensus {
 
     /// Asks a peer for the list of members.
     pub(super) fn ask_peers(&mut self, peer: NodeId) {
+        // Its answer would be dropped.
+        if peer.is_witness() {
+            return;
+        }
         self.asked.insert(peer);
         self.send_forwarded(peer, &ForwardedRequest::AskPeers);
     }
@@ -77,6 +81,10 @@ impl Consensus {
     /// Handles another member's message about requests.
     pub(super) fn handle_forwarded_request(&mut self, from: NodeId, payload: &[u8]) {
         match hello::decode(payload) {
+            Some(message) if from.is_witness() && !witnessing::may_send(from, &message) => {
+                log::warn!(target: "audit", "event=errand_dropped peer={from} reason=witness");
+            }
+            Some(ForwardedRequest::Position { at, members }) => self.take_position(at, members),
             Some(ForwardedRequest::Order { request, order }) => {
                 self.submit_request(Requester::Member(from, request), order);
             }
@@ -273,6 +281,13 @@ impl Consensus {
                 peers: self.vouched(),
             },
             Err(ChangeRefusal::NotLeader(leader)) => JoinReply::NotLeader(self.contact_of(leader)),
+            Err(ChangeRefusal::Taken(member)) if member.id.is_witness() => {
+                JoinReply::Taken(format!(
+                    "{0} at {1} is already the witness: remove it first with `pickbox member remove {0}`, or take its \
+                 place with a token from `pickbox token create --witness --node {0}`",
+                    member.name, member.address
+                ))
+            }
             Err(ChangeRefusal::Taken(member)) => JoinReply::Taken(format!(
                 "{0} at {1} is already a member: choose another name and address, or take its \
                  place with a token from `pickbox token create --node {0}`",

@@ -164,6 +164,7 @@ fn attempt(
         proof: token.map_or([0; 64], |token| token.prove(&exporter, key.fingerprint())),
         name: name.unwrap_or_default().to_owned(),
         address: String::new(),
+        is_witness: false,
     };
     stream.write_all(&request.encode().ok_or(ErrorKind::InvalidInput)?)?;
     stream.set_timeout(ANSWER_MAX)?;

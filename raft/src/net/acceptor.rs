@@ -523,7 +523,10 @@ impl PendingConnection {
         {
             let exporter = self.stream.exporter().unwrap_or_default();
             let caller = Caller::new(request, &exporter, (*key, cluster), clock::now());
-            let is_valid = |token: &JoinToken| clock::wall().as_secs() < token.expires_at;
+            // A witness must never see a name of the folder.
+            let is_valid = |token: &JoinToken| {
+                !token.is_for_witness() && clock::wall().as_secs() < token.expires_at
+            };
             if let Some(preview) = caller.proved.as_ref().filter(|it| it.is_preview())
                 && trust.token(&preview.token).is_some_and(is_valid)
             {

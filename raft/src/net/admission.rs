@@ -43,7 +43,15 @@ pub(crate) fn authorize(
         return Err(HandshakeRefusal::WrongCluster { ours: cluster });
     }
     let token = proved_token(trust, cluster, applicant, time);
+    // A witness and a server must each get what they ask for. Otherwise the token of a witness would open the folder,
+    // or a machine that is meant to be a witness would be sent all files.
+    let token = token.filter(|token| token.is_for_witness() == request.is_witness);
     let listed = trust.member_with(applicant.key);
+    if request.is_witness || listed.is_some_and(|member| member.id.is_witness()) {
+        // The key of a witness is no warrant either: an admin decides whether one that lost its state may return.
+        let token = token.map(|token| JoinAuthorization::Token(token.public_key));
+        return token.ok_or(HandshakeRefusal::NotAdmitted);
+    }
     let is_listed = listed.is_some_and(|member| member.name == request.name);
     // For another name, or for the name of a member with another key, a token admits nobody.
     let admits = |token: &&JoinToken| match token.name.as_deref() {
@@ -114,6 +122,7 @@ mod tests {
             proof: token.map_or([0; 64], |token| token.prove(exporter, KEY)),
             name: "node4".into(),
             address: "10.0.0.4:1".into(),
+            is_witness: false,
         }
     }
 

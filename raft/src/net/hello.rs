@@ -63,6 +63,15 @@ pub(crate) enum Purpose {
     Survey,
     /// Nothing but the greeting: a clone that waits for a token shows that it still runs.
     CloneNotice,
+    /// One request to a witness to leave the cluster, which the dialer is about to found anew.
+    Dismissal,
+}
+
+impl Purpose {
+    /// Whether `pickbox recover` asks, for a stopped node. That has no run, and may be in its next epoch already.
+    pub(crate) const fn is_of_recovery(self) -> bool {
+        matches!(self, Self::Survey | Self::Dismissal)
+    }
 }
 
 /// The dialer's first frame.
@@ -266,9 +275,20 @@ impl Hello {
         if self.cluster != me.cluster {
             return Err(HandshakeRefusal::WrongCluster { ours: me.cluster });
         }
+        // A witness needs only Raft's messages. On any other connection it could read contents, or end a member.
+        // The key decides, since the greeting may name any number.
+        let is_of_witness = trust.member_with(key).is_some_and(|member| member.id.is_witness());
+        if is_of_witness && self.purpose != Purpose::Consensus {
+            return Err(HandshakeRefusal::Malformed);
+        }
         if self.purpose == Purpose::Survey {
             // Any node with a member's key may ask for the status.
             return Ok(());
+        }
+        if self.purpose == Purpose::Dismissal {
+            let is_right =
+                me.node.is_witness() && self.to == me.node && trust.is_key_of(key, self.from);
+            return if is_right { Ok(()) } else { Err(HandshakeRefusal::UnknownNode) };
         }
         if self.purpose == Purpose::CloneNotice {
             return Err(HandshakeRefusal::Cloned);
@@ -319,7 +339,7 @@ pub struct LogStatus {
     pub leader: Option<NodeId>,
 }
 
-/// The answer to a [`super::join_request::JoinRequest`], or to a survey.
+/// The answer to a [`super::join_request::JoinRequest`], or to a survey or a dismissal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum JoinReply {
     /// The node is a member now.
@@ -341,6 +361,8 @@ pub(crate) enum JoinReply {
     Taken(String),
     /// How far this node is.
     Standing(LogStatus),
+    /// This witness will never again talk to another server of the cluster.
+    Dismissed,
 }
 
 /// Encodes a value as a frame.

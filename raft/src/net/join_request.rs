@@ -5,13 +5,14 @@
 //! "PBOXJOIN" | cluster 16 | token 32 | proof 64 | name length u8 | name 64 | address length u16 LE | address 256
 //! ```
 //!
-//! Unused bytes are zero.
+//! Unused bytes are zero. The request of a witness begins with "PBOXWTNS".
 
 use pickbox_raft_core::ids::ClusterId;
 
 use super::hello::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
 
 const MAGIC: [u8; 8] = *b"PBOXJOIN";
+const WITNESS_MAGIC: [u8; 8] = *b"PBOXWTNS";
 /// Bytes of the message.
 pub(crate) const JOIN_REQUEST_BYTES: usize =
     MAGIC.len() + 16 + 32 + 64 + 1 + NAME_BYTES_MAX + 2 + ADDRESS_BYTES_MAX;
@@ -29,6 +30,8 @@ pub(crate) struct JoinRequest {
     pub(crate) name: String,
     /// The address for its peers.
     pub(crate) address: String,
+    /// Whether it wants to be a witness.
+    pub(crate) is_witness: bool,
 }
 
 impl JoinRequest {
@@ -41,7 +44,7 @@ impl JoinRequest {
         let name_length = [u8::try_from(self.name.len()).ok()?];
         let address_length = u16::try_from(self.address.len()).ok()?.to_le_bytes();
         let parts: [&[u8]; 8] = [
-            &MAGIC,
+            if self.is_witness { &WITNESS_MAGIC } else { &MAGIC },
             &self.cluster.0,
             &self.token,
             &self.proof,
@@ -55,7 +58,8 @@ impl JoinRequest {
 
     /// Decodes the message; `None` if it is invalid.
     pub(crate) fn decode(bytes: &[u8; JOIN_REQUEST_BYTES]) -> Option<Self> {
-        let rest = bytes.strip_prefix(&MAGIC)?;
+        let is_witness = bytes.starts_with(&WITNESS_MAGIC);
+        let rest = bytes.strip_prefix(if is_witness { &WITNESS_MAGIC } else { &MAGIC })?;
         let (cluster, rest) = rest.split_first_chunk()?;
         let (token, rest) = rest.split_first_chunk()?;
         let (proof, rest) = rest.split_first_chunk()?;
@@ -68,6 +72,7 @@ impl JoinRequest {
             proof: *proof,
             name: text(name, usize::from(*name_length))?,
             address: text(address, usize::from(u16::from_le_bytes(*address_length)))?,
+            is_witness,
         })
     }
 }
@@ -90,6 +95,7 @@ mod tests {
             proof: [3; 64],
             name: "node4".into(),
             address: "10.0.0.4:8001".into(),
+            is_witness: false,
         }
     }
 

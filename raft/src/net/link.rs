@@ -578,7 +578,9 @@ pub(crate) struct LinkOptions {
 
 const fn patience_ms(purpose: Purpose) -> u32 {
     match purpose {
-        Purpose::Consensus | Purpose::Survey | Purpose::CloneNotice => PATIENCE_CONSENSUS_MS,
+        Purpose::Consensus | Purpose::Survey | Purpose::CloneNotice | Purpose::Dismissal => {
+            PATIENCE_CONSENSUS_MS
+        }
         Purpose::Bulk => PATIENCE_BULK_MS,
     }
 }

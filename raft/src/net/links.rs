@@ -29,7 +29,11 @@ impl Links {
     /// address, and drops removed ones.
     pub(crate) fn set_trust(&mut self, cx: &mut Context<'_>, trust: &Trust) -> Vec<LinkChange> {
         let mut changes = Vec::new();
-        let contacts = trust.contacts(cx.me.node);
+        let mut contacts = trust.contacts(cx.me.node);
+        if self.purpose == Purpose::Bulk {
+            // No content travels to or from a witness.
+            contacts.retain(|contact| !contact.id.is_witness() && !cx.me.node.is_witness());
+        }
         self.by_id.retain(|id, link| {
             let stays = contacts.iter().any(|contact| contact.id == *id);
             if !stays && link.is_up() {

@@ -142,6 +142,7 @@ pub fn join_request_example() -> Vec<u8> {
         proof: [3; 64],
         name: "node4".into(),
         address: "10.0.0.4:8001".into(),
+        is_witness: false,
     };
     request.encode().map(Vec::from).unwrap_or_default()
 }

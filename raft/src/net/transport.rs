@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use mio::{Events, Poll, Token};
 use pickbox_raft_core::event::JoinAuthorization;
 use pickbox_raft_core::ids::{Fingerprint, Incarnation, NodeId, TokenId};
+use pickbox_raft_core::members::Members;
 use pickbox_support::clock;
 
 use super::acceptor::{AcceptorHandle, Arrival, Greeted, JoinCandidate, origin};
@@ -58,6 +59,8 @@ pub(crate) enum TransportEvent {
     },
     /// A member asks for this node's status. Answer by [`Transport::answer`].
     Survey(ConnectionId),
+    /// A server asks this witness to leave the cluster. Answer by [`Transport::answer`].
+    Dismissal { connection: ConnectionId, by: NodeId },
     /// A node with an unknown key was turned away. It may be a new member.
     Unknown,
     /// This run of a member was refused, because another one is connected.
@@ -253,6 +256,18 @@ impl Transport {
         }
     }
 
+    /// The newest committed members that this node knows.
+    pub(crate) fn trusted(&self) -> &Members {
+        &self.trust.newest().members
+    }
+
+    /// Trusts only these members from now on, and closes the connections of all others.
+    pub(crate) fn trust_only(&mut self, vouched: Vouched, incoming: &mut Vec<TransportEvent>) {
+        let mut trust = Trust::clone(&self.trust);
+        trust.store(vouched);
+        self.set_trust(trust, incoming);
+    }
+
     fn set_trust(&mut self, trust: Trust, incoming: &mut Vec<TransportEvent>) {
         let trust = Arc::new(trust);
         self.trust = Arc::clone(&trust);
@@ -288,6 +303,12 @@ impl Transport {
     /// The newest run of this member that the log has opened.
     pub(crate) fn opened_run(&self, member: NodeId) -> Option<Incarnation> {
         self.runs.get(&member).copied()
+    }
+
+    /// The run of this member whose messages arrive here.
+    pub(crate) fn connected_run(&self, member: NodeId) -> Option<Incarnation> {
+        let reader = self.readers.values().find(|reader| reader.from == member);
+        reader.map(|reader| reader.lineage.run())
     }
 
     /// See [`Twins::confirm`].
@@ -428,14 +449,14 @@ impl Transport {
         let hello = &greeted.hello;
         // A survey is answered in any protocol. Otherwise `pickbox recover` of an older version
         // would take this node for lost, and found a second cluster beside it.
-        if greeted.protocol < self.oldest && hello.purpose != Purpose::Survey {
+        if greeted.protocol < self.oldest && !hello.purpose.is_of_recovery() {
             return Err(HandshakeRefusal::Version { ours: self.oldest.number() });
         }
         let checked = hello.check(&self.me, (&self.trust, &self.runs), greeted.key);
         match checked {
             Err(HandshakeRefusal::Cloned) => self.note_clone(greeted.key, &hello.address),
             // A node that hears of its old state rejoins by itself, which a clone must not do.
-            Ok(()) | Err(HandshakeRefusal::OldState) if hello.purpose != Purpose::Survey => {
+            Ok(()) | Err(HandshakeRefusal::OldState) if !hello.purpose.is_of_recovery() => {
                 self.check_twin(greeted, incoming)?;
             }
             _ => {}
@@ -457,11 +478,8 @@ impl Transport {
             // Its end may have arrived already.
             self.read(token, incoming);
         }
-        let reader = self.readers.values().find(|reader| reader.from == member);
-        let runs = KnownRuns {
-            opened: self.opened_run(member),
-            connected: reader.map(|reader| reader.lineage.run()),
-        };
+        let runs =
+            KnownRuns { opened: self.opened_run(member), connected: self.connected_run(member) };
         let dialer = Twin { member, run, address: greeted.hello.address.clone() };
         let understands = greeted.version.as_ref().is_some_and(ProgramVersion::knows_signs_of_life);
         match self.twins.judge(dialer, runs, clock::now()) {
@@ -496,6 +514,11 @@ impl Transport {
                 self.bulk.adopt(IncomingBulk { hello, key, stream, parser });
             }
             Purpose::CloneNotice => {}
+            Purpose::Dismissal => {
+                if let Some(connection) = self.await_answer(stream) {
+                    incoming.push(TransportEvent::Dismissal { connection, by: hello.from });
+                }
+            }
             Purpose::Survey => {
                 if let Some(connection) = self.await_answer(stream) {
                     incoming.push(TransportEvent::Survey(connection));

@@ -96,6 +96,12 @@ impl Trust {
         former.is_none_or(|(_, former)| former != members)
     }
 
+    /// Puts this list in the place of the one from the state directory.
+    pub(crate) fn store(&mut self, vouched: Vouched) {
+        self.stored = Some(vouched);
+        self.told.clear();
+    }
+
     /// The newest committed members that this node knows.
     pub(crate) fn newest(&self) -> &Vouched {
         self.stored.as_ref().unwrap_or(&self.committed)
@@ -112,7 +118,7 @@ impl Trust {
     fn newcomers(&self) -> impl Iterator<Item = &Member> {
         let first = self.lists().map(|list| list.next_id).max().unwrap_or_default();
         let told = self.told.values().flat_map(|(_, members)| members.peers());
-        told.filter(move |member| member.id >= first)
+        told.filter(move |member| member.id.unmarked() >= first)
     }
 
     /// All trusted members. One with several keys may appear more than once.

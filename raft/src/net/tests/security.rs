@@ -88,6 +88,7 @@ fn who_wants_to_join_says_one_message() {
         proof: [0; 64],
         name: "node9".into(),
         address: "127.0.0.1:9".into(),
+        is_witness: false,
     };
     write(&mut line, &request.encode().unwrap());
     let asked = nodes[0].expect(|incoming| matches!(incoming, TransportEvent::Join { .. }));
