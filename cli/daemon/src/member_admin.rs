@@ -460,6 +460,7 @@ mod tests {
             first: Index::new(1),
             members: members.into_iter().map(known).collect(),
             changing: false,
+            redundancy: None,
             tokens: Vec::new(),
             alarms: Vec::new(),
             is_log_full: false,

@@ -121,9 +121,9 @@ impl Namespace<'_, '_> {
         are_known.then_some(()).ok_or(RuleRefusal::NoSuchNode)
     }
 
-    /// Whether a member has this name. Until the log names members, any node counts.
+    /// Whether a member other than a witness has this name. Until the log names members, any node counts.
     pub(super) fn is_member(&self, node: &str) -> bool {
-        let members = &self.state.members.members;
-        members.is_empty() || members.iter().any(|member| member.name == node)
+        let members = &self.state.members;
+        members.members.is_empty() || members.servers().any(|member| member.name == node)
     }
 }

@@ -134,9 +134,17 @@ impl AdvancingOffers {
 pub struct Quorum {
     /// The voters of each configuration in force; empty sets do not count.
     pub sets: Vec<Vec<NodeId>>,
+    /// Whether a server is missing from the sets because a witness stands in for it.
+    pub lacks_server: bool,
 }
 
 impl Quorum {
+    /// A majority of each of these sets, from which no server is missing.
+    #[must_use]
+    pub fn of(sets: Vec<Vec<NodeId>>) -> Self {
+        Self { sets, lacks_server: false }
+    }
+
     /// Whether the nodes for which `holds` is true are a majority of each set. Without any voters it is false.
     pub fn satisfied(&self, holds: impl Fn(NodeId) -> bool) -> bool {
         let mut sets = self.sets.iter().filter(|set| !set.is_empty()).peekable();

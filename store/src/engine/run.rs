@@ -416,6 +416,11 @@ impl Engine {
                 self.count_locks();
                 Ok(())
             }
+            Delivery::LeftOut(servers) => {
+                self.cluster.quorum.left_out = servers;
+                self.regroup_offers();
+                Ok(())
+            }
             Delivery::Read { id, index } => self.read_at(id, index),
             Delivery::Stopped(why) => Err(Fatal::Worker(why)),
         }

@@ -472,7 +472,8 @@ impl Machine {
         {
             return;
         }
-        let alone = quorum.satisfied(|node| node == self.node);
+        // A server that is away will fetch this version, when the live file may have changed. So it needs a copy.
+        let alone = quorum.satisfied(|node| node == self.node) && !quorum.lacks_server;
         // The file that a copy stands for has other bytes by now.
         let is_copy = matches!(offer.request.file, OfferedFile::Cut { copy: Some(_), .. });
         let (own, action) = if alone && !is_copy {

@@ -130,6 +130,7 @@ impl Engine {
         let applied = self.index.position().index;
         let placed = self.placed_index();
         self.inbound.unplaced.floor = placed;
+        let placed = self.vouched_for(placed);
         if self.metrics.reported != (applied, placed) {
             self.metrics.reported = (applied, placed);
             self.out.push_back(Outgoing::Log(Command::Progress { applied, placed }));

@@ -26,6 +26,8 @@ pub(in crate::engine) struct LeaderState {
     leader: Option<NodeId>,
     /// Whether this node leads.
     pub(in crate::engine) leads: bool,
+    /// The servers without which this node goes on as the leader, since a witness stands in for them.
+    pub(in crate::engine) left_out: Vec<NodeId>,
     /// The time at which the last leader was lost. It is 0 until then, so the wait for the first leader counts from
     /// this node's start.
     lost_ms: u64,

@@ -84,7 +84,7 @@ impl Engine {
     pub(super) fn has_brake(&self) -> bool {
         self.deletions.overwrites.rule != BrakeRule::Off
             && self.index.level() >= Level::RULES
-            && self.index.members().members.len() > 1
+            && self.index.members().servers().count() > 1
     }
 
     /// Asks the other nodes for their room now and then, so that it is known to callers that cannot wait for the

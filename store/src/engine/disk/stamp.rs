@@ -109,7 +109,7 @@ pub(in crate::engine) fn has_gone_back(index: &IndexDb, state: &StateDir) -> Res
     let dir = state.work_dir()?;
     // A folder that went back is *adopted*: its rows are dropped, and old versions are replaced by the log's. The only
     // member would then wait for newer contents that no host has.
-    Ok(index.members().members.len() != 1
+    Ok(index.members().servers().count() != 1
         && note.is_later_than(&dir.stat_self()?, &stamps_in(&dir)?))
 }
 

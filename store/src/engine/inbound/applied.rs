@@ -48,6 +48,7 @@ impl Engine {
             return Ok(());
         }
         let Applied { position, what } = self.apply_to_index(entry)?;
+        self.lifecycle.second_copy.follow(entry, self.me);
         match what {
             EntryResult::Opened { node, incarnation } => self.opened(node, incarnation)?,
             EntryResult::Change {

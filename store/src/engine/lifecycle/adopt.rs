@@ -190,7 +190,7 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Result<(), Fatal> {
-        let alone = Quorum { sets: vec![vec![self.me]] };
+        let alone = Quorum::of(vec![vec![self.me]]);
         let logged = self.path_of_row(id)?.map_or(Ok(None), |path| self.index.record_at(&path))?;
         let expected = row
             .base

@@ -25,6 +25,8 @@ use crate::syncer::{SyncDone, SyncJob};
 
 /// While more files than this wait to be placed, the floor of checkpoints stays where it is.
 const LATE_FILES_MAX: usize = 256;
+/// The time between two checkpoints of a server that is catching up beside a witness.
+const SECOND_COPY_MS: u64 = 500;
 
 impl Engine {
     /// When [`Self::checkpoint_tick`] has work.
@@ -54,6 +56,20 @@ impl Engine {
     pub(in crate::engine) fn checkpoint_within(&mut self, ms: u64) {
         self.lifecycle.checkpoint.wanted_ms = Some(self.clock.now_ms + ms);
         self.lifecycle.bytes_since_checkpoint = self.lifecycle.bytes_since_checkpoint.max(1);
+    }
+
+    /// The placed index that the leader may rely on. Beside a witness, that can take a checkpoint (see `second_copy`).
+    pub(in crate::engine) fn vouched_for(&mut self, placed: Index) -> Index {
+        if self.index.members().witness().is_none() {
+            return placed;
+        }
+        let checkpoint = &self.lifecycle.checkpoint;
+        let is_coming = checkpoint.running.is_some() || checkpoint.wanted_ms.is_some();
+        let vouching = self.lifecycle.second_copy.vouch(placed, checkpoint.floor.index);
+        if vouching.needs_checkpoint && !is_coming {
+            self.checkpoint_within(SECOND_COPY_MS);
+        }
+        vouching.placed
     }
 
     pub(in crate::engine) fn checkpoint_tick(&mut self) -> Result<(), Fatal> {

@@ -19,6 +19,7 @@
 //! | `outage_quarantine` | sorts out what an outage left in quarantine |
 //! | `own_writes` | finds the versions that this node sent just before an outage |
 //! | `checkpoint`, `checkpoint_state` | make the index and the files durable |
+//! | `second_copy` | beside a witness, knows whether the contents that the other server committed alone are synced here |
 //! | `kept_log` | decides which entries the log may drop |
 //! | [`catchup`] | transfers the whole tree to a node that was away for too long |
 //! | `engine_tables` | the engine's own values in the index |
@@ -49,6 +50,7 @@ mod own_writes;
 mod racy;
 mod racy_files;
 mod renamed;
+mod second_copy;
 mod startup;
 mod tick;
 
@@ -64,6 +66,7 @@ use self::checkpoint_state::{CheckpointState, Unsynced};
 use self::kept_log::KeptLog;
 use self::outage::Outage;
 use self::racy_files::{ExplainedChanges, RacyFiles};
+use self::second_copy::SecondCopy;
 use crate::contents::Ticket;
 
 /// How far the start is.
@@ -138,6 +141,7 @@ pub(super) struct Lifecycle {
     pub(super) index_changed: bool,
     pub(super) checkpoint: CheckpointState,
     kept_log: KeptLog,
+    pub(super) second_copy: SecondCopy,
     pub(super) catchup: StateTransfer,
 }
 

@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use pickbox_raft_core::ids::NodeId;
-use pickbox_raft_core::members::{MemberRole, Members};
+use pickbox_raft_core::members::Members;
 use pickbox_types::content_id::INLINE_BYTES_MAX;
 
 use crate::contents::message::OfferRefusal;
@@ -23,29 +23,24 @@ use crate::placed::{LocalId, Placed};
 
 impl Engine {
     /// The sets of nodes of which a majority each must hold a content. While the voters change, these are both the new
-    /// and the outgoing ones, as for a commit.
+    /// and the outgoing ones, as for a commit. A witness holds nothing, and stands in for a server that is away.
     pub(in crate::engine) fn quorum(&self) -> Quorum {
         let members = self.index.members();
         if members.members.is_empty() {
             // The log has no entry about members yet.
-            return Quorum { sets: vec![vec![Members::FOUNDER]] };
+            return Quorum::of(vec![vec![Members::FOUNDER]]);
         }
-        let voters = members
-            .members
-            .iter()
-            .filter(|member| member.role == MemberRole::Voter)
-            .map(|member| member.id)
-            .collect();
-        Quorum { sets: vec![voters, members.outgoing_voters.clone()] }
+        let left_out = &self.cluster.quorum.left_out;
+        Quorum { sets: members.holder_sets(left_out).into(), lacks_server: !left_out.is_empty() }
     }
 
     pub(in crate::engine) fn is_majority(&self, nodes: &BTreeSet<NodeId>) -> bool {
         self.quorum().satisfied(|node| nodes.contains(&node))
     }
 
-    /// All other members, whether they vote or not.
+    /// All other members, whether they vote or not, except a witness: it has no engine.
     pub(in crate::engine) fn peers(&self) -> Vec<NodeId> {
-        let members = self.index.members().members.iter();
+        let members = self.index.members().servers();
         members.map(|member| member.id).filter(|peer| *peer != self.me).collect()
     }
 
@@ -106,7 +101,7 @@ impl Engine {
         Ok(Some(ticket))
     }
 
-    /// The members changed, so all offers need another majority and go to other nodes.
+    /// The members changed, or the servers that the leader goes on without. So all offers need another majority and go to other nodes.
     pub(in crate::engine) fn regroup_offers(&mut self) {
         let quorum = self.quorum();
         let peers = self.peers();

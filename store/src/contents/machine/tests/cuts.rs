@@ -85,7 +85,7 @@ fn new_members_get_the_files_that_were_held_before() {
     net.start(node(4));
     net.connect_all();
     for ticket in (0..100).map(Ticket) {
-        let (peers, quorum) = ([2, 3, 4].map(node).to_vec(), Quorum { sets: vec![net.ids()] });
+        let (peers, quorum) = ([2, 3, 4].map(node).to_vec(), Quorum::of(vec![net.ids()]));
         net.command(1, ContentCommand::Regroup { ticket, peers, quorum });
     }
     net.settle();

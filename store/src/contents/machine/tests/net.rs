@@ -329,7 +329,7 @@ impl Net {
             reading: Reading::InPlace,
             basis: None,
             peers,
-            quorum: Quorum { sets: vec![self.ids()] },
+            quorum: Quorum::of(vec![self.ids()]),
         }
     }
 

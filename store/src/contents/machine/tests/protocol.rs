@@ -367,12 +367,12 @@ fn an_offer_is_judged_anew_when_the_members_change() {
     net.node(1).files.insert(path("f1"), large(7, 2));
     let mut request = net.offer_request(1, 1, "f1");
     request.peers = vec![node(2)];
-    request.quorum = Quorum { sets: vec![vec![node(1), node(2)]] };
+    request.quorum = Quorum::of(vec![vec![node(1), node(2)]]);
     net.node(1).events.clear();
     net.input(node(1), Input::Command(ContentCommand::Offer(request)));
     let sets = vec![vec![node(1), node(2)], ids];
     let peers = vec![node(2), node(3)];
-    let quorum = Quorum { sets };
+    let quorum = Quorum::of(sets);
     net.command(1, ContentCommand::Regroup { ticket: Ticket(1), peers, quorum });
     net.settle();
     assert_eq!(net.held(1, 1).unwrap().1.len(), 3);
@@ -388,7 +388,7 @@ fn what_was_held_once_stays_until_the_engine_ends_it() {
     net.settle();
     assert!(net.held(1, 1).is_some());
     let sets = vec![net.ids(), vec![node(4)]];
-    let (peers, quorum) = (vec![node(2), node(3), node(4)], Quorum { sets });
+    let (peers, quorum) = (vec![node(2), node(3), node(4)], Quorum::of(sets));
     net.command(1, ContentCommand::Regroup { ticket: Ticket(1), peers, quorum });
     net.node(1).files.insert(path("f1"), large(8, 9));
     net.input(node(1), Input::Done(Done::OfferChanged(Ticket(1))));
@@ -451,7 +451,7 @@ fn an_offer_advances_only_while_the_nodes_of_its_majority_take_something() {
     net.cut(node(1), node(3));
     net.node(1).files.insert(path("f"), large(2, 2));
     let mut request = net.offer_request(1, 2, "f");
-    request.quorum = Quorum { sets: vec![vec![node(1), node(3)]] };
+    request.quorum = Quorum::of(vec![vec![node(1), node(3)]]);
     net.command(1, ContentCommand::Offer(request));
     net.offer(1, 1, large(1, 2));
     assert!(!net.node(1).machine.advancing_offers().contains(Ticket(1)));

@@ -420,7 +420,7 @@ impl Cluster {
                 reading: self.reading,
                 basis: self.basis.or_else(|| former.map(|bytes| ContentId::of(&bytes))),
                 peers,
-                quorum: Quorum { sets: vec![(1..=nodes).map(node).collect()] },
+                quorum: Quorum::of(vec![(1..=nodes).map(node).collect()]),
             }),
         );
     }

@@ -267,7 +267,7 @@ impl CutView for Host {
     }
 
     fn quorum(&self) -> Quorum {
-        Quorum { sets: vec![vec![self.me()]] }
+        Quorum::of(vec![vec![self.me()]])
     }
 
     fn guard_terms(&self) -> GuardTerms {

@@ -164,6 +164,7 @@ impl Engine {
         let members = self.index.members().clone();
         // Files of the new state may be of any entry, so no wait for an entry ends before they are placed.
         self.inbound.unplaced.begin(Index::ZERO);
+        self.lifecycle.second_copy.lacks_through(at.index);
         // Files that wait for something may not need it any more.
         let stuck: Vec<_> = self.inbound.stuck.iter().map(|(id, _)| id).collect();
         for id in stuck {
