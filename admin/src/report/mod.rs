@@ -4,6 +4,7 @@ pub mod doubt;
 mod escaping;
 pub mod history;
 pub mod hooks;
+mod member_number;
 pub mod mirrors;
 pub mod node_report;
 pub mod problems;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
+use pickbox_raft_core::ids::NodeId;
 use pickbox_support::terminal::{escaped, shell_word};
 use pickbox_types::mirror_status::MirrorStatus;
 use pickbox_types::name::RelPath;
@@ -82,9 +83,9 @@ pub struct StatusReport {
     pub conflicts: u64,
     /// The digest over all current files, in hex; equal on all nodes with an equal applied index.
     pub root_digest: String,
-    /// All members, with learners and this node.
+    /// All members, with learners, a witness and this node.
     pub members: Vec<MemberReport>,
-    /// What each member reports about itself.
+    /// What each member reports about itself. A witness reports nothing, and is not listed.
     pub nodes: Vec<NodeReport>,
     /// Whether the start is complete: the log has caught up, and the folder was scanned once.
     #[serde(default)]
@@ -247,6 +248,8 @@ pub struct MemberReport {
     /// Its name.
     pub node_id: String,
     /// Its internal number. A node that comes back without its state has the same name and a new number.
+    /// That of a witness has a mark: see [`Self::is_witness`] and [`Self::shown_number`].
+    #[serde(flatten, with = "super::member_number")]
     pub number: u64,
     /// Where its peers reach it.
     pub address: String,
@@ -267,6 +270,30 @@ pub struct MemberReport {
     pub applied: Option<u64>,
     /// The last entry up to which its folder is complete, if known.
     pub placed: Option<u64>,
+}
+
+impl MemberReport {
+    /// Whether it is a witness: it votes, but has no folder, runs nothing and never leads.
+    #[must_use]
+    pub fn is_witness(&self) -> bool {
+        NodeId::new(self.number).is_witness()
+    }
+
+    /// Its number as people and JSON have it.
+    #[must_use]
+    pub fn shown_number(&self) -> u64 {
+        NodeId::new(self.number).unmarked().get()
+    }
+
+    /// Its role for people, such as `voter` or `witness`.
+    #[must_use]
+    pub fn role_words(&self) -> String {
+        match (self.is_witness(), self.role) {
+            (false, role) => role.to_string(),
+            (true, MemberRole::Voter) => "witness".to_owned(),
+            (true, role) => format!("{role} witness"),
+        }
+    }
 }
 
 /// Whether a member votes.
@@ -330,6 +357,17 @@ impl StatusReport {
 
     pub(super) fn voters(&self) -> impl Iterator<Item = &MemberReport> {
         self.members.iter().filter(|member| member.role == MemberRole::Voter)
+    }
+
+    /// The witness, whether it votes yet or not. It is among the `members`, but not among the `nodes`.
+    #[must_use]
+    pub fn witness(&self) -> Option<&MemberReport> {
+        self.members.iter().find(|member| member.is_witness())
+    }
+
+    /// The members that have a folder: all but a witness.
+    pub fn servers(&self) -> impl Iterator<Item = &MemberReport> + Clone {
+        self.members.iter().filter(|member| !member.is_witness())
     }
 
     /// How many members are reached, this node included.
@@ -478,7 +516,7 @@ impl StatusReport {
     /// The name of the member with this number, or the number itself if the member is gone.
     #[must_use]
     pub fn name_of(&self, number: u64) -> String {
-        let found = self.members.iter().find(|member| member.number == number);
+        let found = self.members.iter().find(|member| member.shown_number() == number);
         found.map_or_else(|| format!("number {number}"), |member| member.node_id.clone())
     }
 
@@ -529,7 +567,7 @@ impl fmt::Display for MemberReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.connected { "connected" } else { "unreachable" })?;
         f.write_str(if self.leads { " leader" } else { "" })?;
-        write!(f, " number {}", self.number)?;
+        write!(f, " number {}", self.shown_number())?;
         let known = [("matched", self.matched), ("applied", self.applied), ("placed", self.placed)];
         let mut known = known.into_iter().filter_map(|(name, index)| Some((name, index?)));
         known.try_for_each(|(name, index)| write!(f, " {name} {index}"))?;

@@ -87,7 +87,7 @@ pub(crate) fn of(
     let alarms = all_alarms((store, &alarm), Some(&log), watch.as_ref());
     let mut report = report(own, (store, &alarms), &log, watch.as_ref());
     let same = others.iter().flatten().filter(|it| it.path_hash == path_hash).count();
-    let unlike = report.members.len().saturating_sub(same + 1);
+    let unlike = report.servers().count().saturating_sub(same + 1);
     report.counters.insert(OTHER_PATHS.to_owned(), u64::try_from(unlike).unwrap_or(u64::MAX));
     let vitals = || own_node_status(store, Some(&log), watch.as_ref(), alarms);
     let mut nodes = others.map(|others| nodes(&report, &log, vitals(), others)).unwrap_or_default();
@@ -275,7 +275,7 @@ fn services(store: &StoreStatus, watch: Option<&WatcherState>) -> Vec<ServicePro
     all
 }
 
-/// All members side by side.
+/// All members side by side, except a witness, which reports nothing.
 fn nodes(
     report: &StatusReport,
     log: &Status,
@@ -310,7 +310,7 @@ fn nodes(
             vitals: vitals.map(|vitals| *vitals),
         }
     };
-    let mut nodes: Vec<NodeReport> = report.members.iter().map(node).collect();
+    let mut nodes: Vec<NodeReport> = report.servers().map(node).collect();
     nodes.sort_by_cached_key(|node| name_order(&node.node_id));
     nodes
 }
