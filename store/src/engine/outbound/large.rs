@@ -343,21 +343,23 @@ impl Engine {
     }
 
     /// Moves a content from staging into the history. If that fails, the content is released, so that it does not stay
-    /// in staging for ever.
-    pub(in crate::engine) fn retire_staged(&mut self, content: ContentId, author: NodeId) {
+    /// in staging for ever. Returns whether it was moved.
+    pub(in crate::engine) fn retire_staged(&mut self, content: ContentId, author: NodeId) -> bool {
         let staged = whole_name(content);
         match self.disk.history.keep(&self.disk.staging, &staged, content) {
             Ok(_) => {
                 // The worker counts one offer of `author` as used. Otherwise it would take the offer for one whose
                 // entry is still to come, and bring the content into staging again.
                 let adopted = ContentCommand::Adopted { content, author };
-                return self.out.push_back(Outgoing::Content(adopted));
+                self.out.push_back(Outgoing::Content(adopted));
+                return true;
             }
             // Another change with the same content has moved it already.
             Err(FolderError::Absent(_)) => {}
             Err(error) => log::warn!("event=history_failed content={content} error=\"{error}\""),
         }
         self.release_unless_coming(content);
+        false
     }
 
     /// Asks the worker to drop a content from staging. That would also end a fetch of it, which nobody would begin

@@ -97,22 +97,28 @@ impl Engine {
         }
         // An object that is still there was unreadable. A corrupt one was removed and logged when it was found, and is
         // not listed again here.
-        if self.disk.history.has(content) {
+        let is_listed = self.disk.history.has(content);
+        // The copy takes the place of any object with this hash. The worker counts one offer of the given node as used.
+        // A repair uses no other node's offer, so it gives `self.me`, and the worker fetches the content again if their
+        // offers need it.
+        let is_replaced = self.retire_staged(content, self.me);
+        if !is_replaced {
+            self.scrubs.problems.add(format!(
+                "the old version {content} is damaged, and its intact copy could not be stored: check the disk, \
+                 and run `pickbox scrub` again"
+            ));
+        } else if is_listed {
             self.scrubs.repaired.add(format!(
                 "the old version {content} could not be read and has been replaced with an intact copy"
             ));
         }
-        // The copy takes the place of any object with this hash. The worker counts one offer of the given node as used.
-        // A repair uses no other node's offer, so it gives `self.me`, and the worker fetches the content again if their
-        // offers need it.
-        self.retire_staged(content, self.me);
         Ok(())
     }
 
     /// Gives up on an object of the history that cannot be fetched. An unreadable one stays, so the next scrub tries
     /// again.
     pub(in crate::engine) fn version_not_fetched(&mut self, content: ContentId, why: FetchFailure) {
-        // The other nodes only have no slot free, and the next tick asks again.
+        // This node is only fetching too much at once, and the next tick asks again.
         if why == FetchFailure::Busy {
             return;
         }

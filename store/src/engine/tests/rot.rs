@@ -525,6 +525,22 @@ fn a_damaged_old_version_is_fetched_again() {
 }
 
 #[test]
+fn an_old_version_that_cannot_be_stored_again_is_a_problem_of_the_scrub() {
+    let mut fleet = fleet_with("first");
+    share(&mut fleet, 0, "f", "second");
+    let content = ContentId::of(b"first");
+    let directory = fleet.hosts[1].state().join("history").join(&content.to_string()[..2]);
+    fs::remove_dir_all(&directory).unwrap();
+    fs::write(&directory, "in the way").unwrap();
+    fs::write(fleet.hosts[0].path("../spare"), "first").unwrap();
+    assert_eq!(fleet.ask(1, Query::Scrub(ScrubKind::Fsck)), Answer::Scrubbing);
+    fleet.give(1, Event::Content(ContentEvent::Unreadable(content)));
+    fleet.settle();
+    let report = fleet.hosts[1].engine().store_status().unwrap().scrub.unwrap();
+    assert_eq!((report.repaired.count, report.problems.count), (0, 1), "{report:#?}");
+}
+
+#[test]
 fn each_read_of_a_rotten_file_gets_sound_bytes_and_the_file_is_repaired() {
     let sound = "s".repeat(600_000);
     let mut fleet = fleet_with(&sound);
