@@ -134,6 +134,13 @@ impl JoinError {
     pub fn is_name_connected(&self) -> bool {
         matches!(self, Self::Taken(text) if text.ends_with(STOP_IT_FIRST))
     }
+
+    /// Whether the cluster knows no valid token like that of this node.
+    #[must_use]
+    pub fn is_token_refused(&self) -> bool {
+        let spent = HandshakeRefusal::NotAdmitted.to_string();
+        matches!(self, Self::Taken(reason) | Self::Refused { reason, .. } if *reason == spent)
+    }
 }
 
 impl std::fmt::Display for JoinError {

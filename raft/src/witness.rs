@@ -8,10 +8,20 @@
 use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_raft_core::members::{Departed, Member, MemberRole, Members};
 
+use crate::disk::{Disk, DiskResult};
 use crate::net::Vouched;
+use crate::roster;
 
 /// The length of the segments of its log. Blank entries are small, and so may its disk be.
 pub(crate) const SEGMENT_BYTES: u32 = 1024 * 1024;
+
+/// Whether the witness with this state directory was dismissed by a server that founded the cluster anew.
+///
+/// # Errors
+/// When the disk failed.
+pub fn is_dismissed<D: Disk>(disk: &D) -> DiskResult<bool> {
+    Ok(roster::load(disk)?.is_some_and(|stored| stored.at == Index::MAX))
+}
 
 /// The members that a witness trusts after the server `by` has dismissed it: only that one, so that it can ask again.
 /// No entry is later than this list, so the log never replaces it. `None` if `by` is no server.

@@ -127,6 +127,17 @@ impl Rejections {
 /// Says what happened and what to do; `None` when the other node has the problem.
 fn in_words(why: PermanentRejection, me: &LocalNode) -> Option<String> {
     match why {
+        // The other node is the one that was left behind.
+        PermanentRejection::OtherEpoch(theirs) if theirs <= me.epoch => None,
+        // The advice below is for servers. The process of a witness says what to do.
+        PermanentRejection::Removed(_)
+        | PermanentRejection::UnknownKey
+        | PermanentRejection::OtherEpoch(_)
+        | PermanentRejection::OldState
+            if me.node.is_witness() =>
+        {
+            Some(format!("another host refuses the witness {}: {why:?}", me.name))
+        }
         PermanentRejection::Removed(at) => Some(removed(me, at)),
         PermanentRejection::UnknownKey => Some(format!(
             "another host does not recognize the key of {} (fingerprint {}): either this host \
@@ -136,7 +147,7 @@ fn in_words(why: PermanentRejection, me: &LocalNode) -> Option<String> {
              HOST:PORT --rejoin --token-file FILE",
             me.name, me.key
         )),
-        PermanentRejection::OtherEpoch(theirs) if theirs > me.epoch => Some(format!(
+        PermanentRejection::OtherEpoch(theirs) => Some(format!(
             "the cluster was re-created without this host (the cluster is at epoch {theirs}, \
              this host at {}), so its folder is no longer replicated. To rejoin, run \
              `pickbox setup FOLDER --token-file FILE` with a token from a host of the cluster. Without a \
@@ -154,8 +165,6 @@ fn in_words(why: PermanentRejection, me: &LocalNode) -> Option<String> {
              hosts confirm this, this host discards its state and rejoins automatically",
             me.name
         )),
-        // The other node is the one that was left behind.
-        PermanentRejection::OtherEpoch(_) => None,
     }
 }
 
