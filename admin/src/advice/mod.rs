@@ -25,6 +25,7 @@ use crate::report::status::StatusReport;
 const WITHOUT_FOLDER: &[&str] = &[
     "setup",
     "mirror",
+    "witness",
     "host",
     "cluster",
     "script",
@@ -127,7 +128,7 @@ impl Adviser {
     /// For a reader on the host of the node that has made this report.
     #[must_use]
     pub fn of(report: &StatusReport) -> Self {
-        let members = report.members.iter().map(|it| it.node_id.clone());
+        let members = report.servers().map(|it| it.node_id.clone());
         let mirrors = report.mirrors.iter().map(|it| it.name.clone());
         let is_old = |version: &str| WITHOUT_IDS.iter().any(|it| version.starts_with(it));
         let old =

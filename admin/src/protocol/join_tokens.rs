@@ -44,8 +44,10 @@ pub enum TokenRequest {
         name: Option<NodeName>,
         /// From [`LIFETIME_MIN`] to [`LIFETIME_MAX`].
         lifetime: Duration,
-        /// How many nodes it admits, from 1 to [`USES_MAX`]; 1 if it has a name.
+        /// How many nodes it admits, from 1 to [`USES_MAX`]; 1 if it has a name, or is for a witness.
         uses: u8,
+        /// Whether it admits a witness, and nothing else.
+        is_witness: bool,
     },
     /// List the tokens.
     List,
@@ -80,6 +82,9 @@ pub struct TokenReport {
     /// What it admits, if it is a token for mirrors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mirror: Option<MirrorTerms>,
+    /// Whether it admits a witness.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
 }
 
 /// The tokens of version 0.2.0 have one use.
@@ -108,7 +113,7 @@ impl fmt::Display for MirrorTerms {
 
 impl fmt::Display for TokenReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { token_id, node_id, issued_by, seconds_left, uses_left, mirror } = self;
+        let Self { token_id, node_id, issued_by, seconds_left, uses_left, mirror, witness } = self;
         let name = node_id.as_deref().unwrap_or("-");
         write!(
             f,
@@ -116,6 +121,9 @@ impl fmt::Display for TokenReport {
         )?;
         if *uses_left > 1 {
             write!(f, " uses_left {uses_left}")?;
+        }
+        if *witness {
+            f.write_str(" admits a witness")?;
         }
         mirror.iter().try_for_each(|terms| write!(f, " admits {terms}"))
     }
@@ -134,11 +142,16 @@ pub(crate) fn list_text(tokens: &[TokenReport]) -> String {
 /// Parses the arguments of `TOKEN CREATE`.
 pub(crate) fn parse_create(words: &[&str]) -> Result<TokenRequest, Refusal> {
     let usage = || {
-        bad("usage: TOKEN CREATE [for NAME] [ttl DURATION] [uses N], for example TOKEN CREATE for \
-             node4 ttl 30m")
+        bad(
+            "usage: TOKEN CREATE [witness] [for NAME] [ttl DURATION] [uses N], for example TOKEN CREATE for \
+             node4 ttl 30m",
+        )
     };
     let (mut name, mut lifetime, mut uses) = (None, None, None);
-    let (pairs, rest) = words.as_chunks::<2>();
+    let after_witness =
+        words.split_first().filter(|(first, _)| first.eq_ignore_ascii_case("witness"));
+    let is_witness = after_witness.is_some();
+    let (pairs, rest) = after_witness.map_or(words, |(_, rest)| rest).as_chunks::<2>();
     if !rest.is_empty() {
         return Err(usage());
     }
@@ -161,7 +174,11 @@ pub(crate) fn parse_create(words: &[&str]) -> Result<TokenRequest, Refusal> {
             "uses: a token for one name admits one host; leave out the name or the uses",
         ));
     }
-    Ok(TokenRequest::Create { name, lifetime: lifetime.unwrap_or(LIFETIME_DEFAULT), uses })
+    if is_witness && uses > 1 {
+        return Err(bad("uses: a cluster has only one witness; leave out the uses"));
+    }
+    let lifetime = lifetime.unwrap_or(LIFETIME_DEFAULT);
+    Ok(TokenRequest::Create { name, lifetime, uses, is_witness })
 }
 
 /// Parses the arguments of `TOKEN REVOKE`.
@@ -230,6 +247,7 @@ mod tests {
         let node4 = || Some("node4".to_owned());
         assert_eq!(create(""), Ok((None, 3600)));
         assert_eq!(create("for node4"), Ok((node4(), 3600)));
+        assert_eq!(create("witness for node4"), Ok((node4(), 3600)));
         assert_eq!(create("ttl 60s"), Ok((None, 60)));
         assert_eq!(create("TTL 1440m FOR node4"), Ok((node4(), 24 * 3600)));
         for wrong in [
@@ -250,6 +268,8 @@ mod tests {
             "ttl 1h ttl 1h",
             "for a for b",
             "uses 0",
+            "witness uses 2",
+            "witness witness",
             "uses 33",
             "uses 2 uses 2",
             "uses 2 for a",
@@ -274,6 +294,7 @@ mod tests {
     fn tokens_are_listed_a_line_each() {
         let report = TokenReport {
             mirror: None,
+            witness: false,
             token_id: "001f0203040506ff".to_owned(),
             node_id: None,
             issued_by: "node1".to_owned(),

@@ -207,9 +207,10 @@ fn say_path(path: &RelPath) -> String {
 
 fn say_token(request: &TokenRequest, form: Form) -> String {
     match request {
-        TokenRequest::Create { name, lifetime, uses } => {
+        TokenRequest::Create { name, lifetime, uses, is_witness } => {
+            let kind = if *is_witness { " witness" } else { "" };
             let name = name.as_ref().map(|name| format!(" for {name}")).unwrap_or_default();
-            format!("TOKEN CREATE{name} ttl {}s uses {uses}", lifetime.as_secs())
+            format!("TOKEN CREATE{kind}{name} ttl {}s uses {uses}", lifetime.as_secs())
         }
         TokenRequest::List if form == Form::Json => "TOKEN LIST json".into(),
         TokenRequest::List => "TOKEN LIST".into(),

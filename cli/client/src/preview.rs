@@ -49,6 +49,11 @@ impl Preview {
     /// # Errors
     /// A part of a sentence that says why there is none.
     pub fn open(token: &Token) -> Result<Self, String> {
+        if token.kind() == TokenKind::Witness {
+            return Err("the token is for a witness, which cannot see the folder; pass it to `pickbox setup \
+                        --witness`, or create a token without --witness"
+                .to_owned());
+        }
         // The cluster lists each use of a member's token by itself, and the last one goes last.
         let uses = if token.kind() == TokenKind::Member {
             token.single_uses()

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use pickbox_base::exit::AnyError;
+use pickbox_base::settings::config::holds_state;
 use pickbox_base::settings::options::{DaemonOptions, StartMode};
 use pickbox_base::settings::secret_file::{self, from_stdin};
 use pickbox_fs::Folder;
@@ -147,9 +148,34 @@ pub fn cluster_of_mark(mark: &str) -> Option<ClusterId> {
     (cluster.to_string() == digits).then_some(cluster)
 }
 
+/// Refuses the token of a witness before a node that would use it has made its directories. Standard input can be read
+/// only once, so a token there is refused when it is needed.
+pub(crate) fn refuse_witness_token(options: &DaemonOptions) -> Result<(), AnyError> {
+    let is_needed = options.rejoin || !holds_state(&options.state_dir);
+    let path = options.token_file.as_deref().filter(|path| is_needed && *path != Path::new("-"));
+    match path {
+        Some(path) if read_any_token(path).is_ok_and(|it| it.kind() == TokenKind::Witness) => {
+            Err(of_witness(path))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn of_witness(path: &Path) -> AnyError {
+    format!(
+        "{} contains a token for a witness, which cannot get the folder. Pass it to `pickbox setup --witness \
+         --token-file FILE`, or create a token without --witness",
+        path.display()
+    )
+    .into()
+}
+
 /// Reads the token of a member.
 fn read_token(path: &Path) -> Result<Token, AnyError> {
     let token = read_any_token(path)?;
+    if token.kind() == TokenKind::Witness {
+        return Err(of_witness(path));
+    }
     if token.kind() == TokenKind::Mirror {
         let path = path.display();
         return Err(format!(
@@ -161,7 +187,7 @@ fn read_token(path: &Path) -> Result<Token, AnyError> {
     Ok(token)
 }
 
-/// Reads the token of a member or of a mirror; `-` is standard input.
+/// Reads the token of a member, a mirror or a witness; `-` is standard input.
 ///
 /// # Errors
 /// If it cannot be read, or is not a token.

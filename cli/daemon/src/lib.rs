@@ -21,6 +21,7 @@ pub mod one_start;
 mod opening;
 mod process_usage;
 pub mod readmission;
+mod redundancy;
 mod running;
 pub mod sandbox;
 pub mod start;
@@ -32,6 +33,7 @@ mod store;
 mod token_admin;
 mod token_uses;
 mod watchdog;
+pub mod witness;
 mod writers;
 
 use std::fs::File;
@@ -86,6 +88,7 @@ pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyErr
     for signal in [SIGTERM, SIGINT] {
         signal_hook::flag::register_conditional_shutdown(signal, 0, Arc::clone(&is_opening))?;
     }
+    joining::refuse_witness_token(options)?;
     let options = &founding::settle(options, &notifier)?;
     let state = open_state(options)?;
     let (options, used) = &one_start::in_force(options, &state.disk)?;

@@ -29,7 +29,7 @@ use crate::joining::{self, KnownClusters};
 use crate::kernel::KernelSupport;
 use crate::readmission::{self, CLONE_ADVICE, Found, IS_CLONE, Readmission};
 use crate::sandbox::{self, Policy};
-use crate::{accounts, http_endpoints, state_guard};
+use crate::{accounts, http_endpoints, state_guard, witness};
 
 /// How often a missing folder is looked for at the start, and after how many looks it is told again.
 const FOLDER_LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -43,6 +43,12 @@ const FOLDER_LOOKS_A_LINE: u32 = 20;
 pub fn open_stopped(state_dir: &Path) -> Result<RealDisk, CliError> {
     if let KernelSupport::Missing(why) = KernelSupport::of_this_host() {
         return Err(CliError::Cluster(format!("{why}.")));
+    }
+    if state_dir.join(witness::RECORD_FILE).exists() {
+        return Err(CliError::Cluster(format!(
+            "{}. Run this command on a host that has the folder.",
+            witness::not_for_servers(state_dir)
+        )));
     }
     if matches!(state_dir.join("identity").try_exists(), Ok(false)) {
         return Err(CliError::Cluster(format!(
@@ -62,6 +68,27 @@ pub fn open_stopped(state_dir: &Path) -> Result<RealDisk, CliError> {
     RealDisk::open(state_dir).map_err(|error| {
         CliError::Cluster(if error.is_locked() {
             format!("pickboxd is running on {}: stop it first.", state_dir.display())
+        } else {
+            error.to_string()
+        })
+    })
+}
+
+/// Opens the state directory of a witness, and makes it if it is missing.
+pub(super) fn open_witness_state(state_dir: &Path) -> Result<RealDisk, CliError> {
+    if let KernelSupport::Missing(why) = KernelSupport::of_this_host() {
+        return Err(CliError::Cluster(format!("{why}.")));
+    }
+    if let Some(parent) = state_dir.parent() {
+        std::fs::create_dir_all(parent)
+            .map_err(CliError::local(format!("Cannot create {}", parent.display())))?;
+    }
+    RealDisk::open(state_dir).map_err(|error| {
+        CliError::Cluster(if error.is_locked() {
+            format!(
+                "Another witness or pickboxd is running on {}: stop it first.",
+                state_dir.display()
+            )
         } else {
             error.to_string()
         })
@@ -102,6 +129,13 @@ pub(super) fn open_state(options: &DaemonOptions) -> Result<OpenedState, AnyErro
             error.to_string()
         }
     })?;
+    if witness::is_of_witness(&disk) {
+        let what = witness::not_for_servers(state);
+        return Err(format!(
+            "{what}. Start it with `pickbox witness`, or pass another --state-dir"
+        )
+        .into());
+    }
     Ok(OpenedState { disk, had_no_folder })
 }
 
@@ -267,9 +301,16 @@ pub(super) fn open(
 /// Opens the port for peers. With a host name it is on all addresses, since the name may lead to another one at any
 /// time; on those of IPv4 if the host has no IPv6.
 pub(super) fn listen(options: &DaemonOptions) -> Result<TcpListener, pickbox_raft::Error> {
-    let port = options.listen_address.port();
-    let both = options.host_name.as_ref().and_then(|_| addresses::listen_on_all(port).ok());
-    both.map_or_else(|| pickbox_raft::listen(options.listen_address), Ok)
+    listen_at(options.listen_address, options.host_name.as_deref())
+}
+
+/// The same for the address and the host name in `--host`.
+pub(super) fn listen_at(
+    address: SocketAddr,
+    host_name: Option<&str>,
+) -> Result<TcpListener, pickbox_raft::Error> {
+    let both = host_name.and_then(|_| addresses::listen_on_all(address.port()).ok());
+    both.map_or_else(|| pickbox_raft::listen(address), Ok)
 }
 
 /// Warns if the sandbox cannot keep the daemon from the hooks. Released versions accept such directories, so it

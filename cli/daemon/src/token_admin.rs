@@ -31,8 +31,8 @@ impl KeyAdmin {
     /// Makes, lists or revokes join tokens.
     pub(crate) fn tokens(&self, request: TokenRequest) -> Result<Reply, Refusal> {
         match request {
-            TokenRequest::Create { name, lifetime, uses } => {
-                self.create(name.as_ref(), lifetime, uses)
+            TokenRequest::Create { name, lifetime, uses, is_witness } => {
+                self.create(name.as_ref(), lifetime, uses, is_witness)
             }
             TokenRequest::List => status(&self.log).map(|status| Reply::Tokens(list(&status))),
             TokenRequest::Revoke(id) => self.revoke(id),
@@ -45,6 +45,7 @@ impl KeyAdmin {
         name: Option<&NodeName>,
         lifetime: Duration,
         uses: u8,
+        is_witness: bool,
     ) -> Result<Reply, Refusal> {
         let status = status(&self.log)?;
         let me = own_entry(&status)?;
@@ -55,13 +56,14 @@ impl KeyAdmin {
                 format!("cannot get random bytes for the token: {error}"),
             )
         })?;
+        let token = if is_witness { token.for_witness() } else { token };
         let now = clock::wall();
         let listed = JoinToken {
             public_key: token.public_key(),
             name: name.map(ToString::to_string),
             issued_at: now.as_secs(),
             expires_at: now.saturating_add(lifetime).as_secs(),
-            issued_by: me.id,
+            issued_by: if is_witness { me.id.as_witness() } else { me.id },
         };
         let (token, listed) =
             (token.with_uses(uses), token_uses::set_apart(listed, &status.tokens));
@@ -205,10 +207,11 @@ fn list(status: &Status) -> Vec<TokenReport> {
         Some(TokenReport {
             token_id: token.id().to_string(),
             node_id: token.name.clone(),
-            issued_by: name_of(token.issued_by, &status.members),
+            issued_by: name_of(token.issued_by.unmarked(), &status.members),
             seconds_left,
             uses_left: uses_left.into(),
             mirror: None,
+            witness: token.is_for_witness(),
         })
     };
     token_uses::tokens(&status.tokens).into_iter().filter_map(report).collect()

@@ -100,10 +100,10 @@ pub fn run(arguments: &MirrorArguments) -> Result<Exit, CliError> {
     let token =
         arguments.token_file.as_deref().map_or(Ok(None), |file| state::token(file, &known))?;
     if token.as_ref().map_or(known.hello.is_none(), |token| token.kind() != TokenKind::Mirror) {
-        let why = if token.is_some() {
-            "This token is for a member, not"
-        } else {
-            "The first start needs a token"
+        let why = match token.as_ref().map(pickbox_raft::token::Token::kind) {
+            Some(TokenKind::Witness) => "This token is for a witness, not",
+            Some(_) => "This token is for a member, not",
+            None => "The first start needs a token",
         };
         return Err(CliError::Usage(format!(
             "{why} for a mirror. Run `pickbox token create --mirror DIR -o FILE` on a host of the cluster, and pass that file \

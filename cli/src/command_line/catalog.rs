@@ -27,12 +27,13 @@ pub(super) const EVERYDAY: [&str; 20] = [
 ];
 
 /// The other commands, of which `pickbox --help` has only the names.
-pub(super) const GROUPS: [(&str, &[&str]); 9] = [
+pub(super) const GROUPS: [(&str, &[&str]); 10] = [
     ("Progress", &["top", "why", "transfers", "watch", "flush", "wait"]),
     ("History", &["cat", "find-content", "forget"]),
     ("Files", &["ls", "stat", "get", "put", "mkdir", "mv", "rm", "txn", "rule"]),
     ("Programs", &["run", "once", "lock", "own"]),
     ("Mirrors", &["mirror", "mirrors"]),
+    ("Witness", &["witness"]),
     ("Maintenance", &["pause", "resume", "scrub", "fsck", "finish-upgrade", "recover"]),
     ("Accounts", &["rename-account"]),
     ("Testing", &["cluster", "script", "node"]),
@@ -40,10 +41,11 @@ pub(super) const GROUPS: [(&str, &[&str]); 9] = [
 ];
 
 /// The commands that do not work on a running node's folder, and so lack the shared flags.
-const WITHOUT_NODE: [&str; 10] = [
+const WITHOUT_NODE: [&str; 11] = [
     "setup",
     "host",
     "mirror",
+    "witness",
     "doctor",
     "recover",
     "cluster",
@@ -117,6 +119,7 @@ const EXAMPLES: &[&str] = &[
     "pickbox hook log nginx",
     "pickbox hook serve",
     "pickbox mirror /srv/www --token-file mirror-token --node-id edge1",
+    "pickbox witness --state-dir witness --host 10.0.0.4 --port 8004 --node-id small --token-file witness-token",
     "pickbox doctor",
     "pickbox doctor --data-dir /srv/shared",
     "pickbox host save -o host.toml --archive files.tar",
@@ -136,6 +139,7 @@ const EXAMPLES: &[&str] = &[
     "pickbox token create --ttl 30m -o token",
     "pickbox token create --mirror /srv/shared/www --uses 10 -o mirror-token",
     "pickbox token create --all-folders -o tokens",
+    "pickbox token create --witness -o witness-token",
     "pickbox token list",
     "pickbox token revoke 5f1c9a7be2d04c18",
     "pickbox mirrors list",

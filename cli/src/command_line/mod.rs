@@ -69,6 +69,7 @@ use crate::commands::undo::UndoArguments;
 use crate::commands::wait::WaitArguments;
 use crate::commands::watch::WatchArguments;
 use crate::commands::why::WhyArguments;
+use crate::commands::witness::WitnessArguments;
 use pickbox_provision::host::HostArguments;
 use pickbox_provision::service::ServiceArguments;
 
@@ -140,6 +141,7 @@ pub(crate) enum ToolCommand {
     Setup(SetupArguments),
     Host(HostArguments),
     Mirror(MirrorArguments),
+    Witness(WitnessArguments),
     Script(ScriptArguments),
     Completions(CompletionsArguments),
     Manual(ManualArguments),

@@ -22,7 +22,7 @@ use crate::commands::{
     finish_upgrade, flush, forget, fsck, get, held, hook, lock, log, ls, manual, member, mirror,
     mirrors, mkdir, mv, once, own, pause, put, recover, reject, rename_account, resolve, restore,
     resume, rm, rule, run, script, scrub, setup, snapshot, stat, status, sync, token, top,
-    transfers, txn, undo, wait, watch, why,
+    transfers, txn, undo, wait, watch, why, witness,
 };
 
 /// Runs `pickbox` with these arguments (without the program's name).
@@ -171,6 +171,7 @@ fn dispatch(
         ToolCommand::Setup(it) => setup::run(&it),
         ToolCommand::Host(it) => host::run(&it),
         ToolCommand::Mirror(it) => mirror::run(&it),
+        ToolCommand::Witness(it) => witness::run(&it),
         ToolCommand::Script(it) => script::run(&it),
         ToolCommand::Completions(it) => completions::run(&it, &commands()),
         ToolCommand::Manual(it) => manual::run(&it, &commands()),

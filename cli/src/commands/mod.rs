@@ -54,3 +54,4 @@ pub(crate) mod undo;
 pub(crate) mod wait;
 pub(crate) mod watch;
 pub(crate) mod why;
+pub(crate) mod witness;

@@ -22,7 +22,7 @@ use crate::shared::request_word::one_word;
 use pickbox_provision::folder_tokens;
 
 /// Create, list or revoke the tokens with which new hosts join. A token admits a host to the cluster, or makes it a
-/// mirror.
+/// mirror or a witness.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "token")]
 pub(crate) struct TokenArguments {
@@ -56,6 +56,10 @@ struct Create {
     #[argh(option, arg_name = "dir")]
     mirror: Option<String>,
 
+    /// admit a witness, which gives a cluster of two hosts its third vote and stores none of the folder
+    #[argh(switch)]
+    witness: bool,
+
     /// how often the token can be used: for at most 32 hosts, or 1024 mirrors (default 1)
     #[argh(option, arg_name = "n")]
     uses: Option<u32>,
@@ -83,6 +87,16 @@ struct Revoke {
 }
 
 pub(crate) fn run(arguments: &TokenArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
+    if let Action::Create(it) = &arguments.action
+        && it.witness
+        && (it.all_folders || it.mirror.is_some() || it.uses.is_some_and(|uses| uses != 1))
+    {
+        return Err(CliError::Usage(
+            "--witness cannot be combined with --mirror, --uses or --all-folders: each folder has one witness, with \
+             a token of its own."
+                .to_owned(),
+        ));
+    }
     if let Action::Create(it) = &arguments.action
         && it.all_folders
     {
@@ -118,6 +132,9 @@ impl Create {
         let uses = &uses.filter(|uses| *uses != 1).map(|uses| uses.to_string());
         let ttl = &ttl.map(|seconds| format!("{seconds}s"));
         let mut line = if terms.is_some() { "MIRROR TOKEN" } else { "TOKEN CREATE" }.to_owned();
+        if self.witness {
+            line.push_str(" witness");
+        }
         for (word, value) in [("for", node), ("ttl", ttl), ("uses", uses)] {
             if let Some(value) = value {
                 line.extend([" ", word, " ", one_word(value)?]);
@@ -188,6 +205,12 @@ fn create(
             ));
         }
     }
+    if arguments.witness {
+        say(
+            "pickbox: the token admits a witness. On that machine, run `pickbox setup --witness --token-file FILE`, \
+             or `pickbox witness` without systemd.",
+        );
+    }
     if let Some(address) = Token::parse(&token).and_then(|token| this_host(&token.address)) {
         say(format_args!(
             "pickbox: the token names {address}, which only this host can reach. To let other hosts join, \
@@ -230,8 +253,11 @@ fn list(target: &Target, output: Output) -> Result<Exit, CliError> {
 fn token_table(tokens: &[TokenReport]) -> String {
     let mut rows =
         vec![["TOKEN", "FOR", "MADE BY", "TIME LEFT", "USES LEFT"].map(str::to_owned).to_vec()];
-    for TokenReport { token_id, node_id, issued_by, seconds_left, uses_left, mirror } in tokens {
-        let whom = match (node_id, mirror) {
+    for token in tokens {
+        let TokenReport { token_id, node_id, issued_by, seconds_left, uses_left, .. } = token;
+        let whom = match (node_id, &token.mirror) {
+            (Some(name), _) if token.witness => format!("{name}, a witness"),
+            (None, _) if token.witness => "a witness".to_owned(),
             (Some(name), Some(terms)) => format!("{name}, {terms}"),
             (None, Some(terms)) => terms.to_string(),
             (name, None) => name.clone().unwrap_or_else(|| "any name".to_owned()),
@@ -278,6 +304,7 @@ mod tests {
     fn tokens_are_listed_for_people() {
         let token = |id: &str, node_id: Option<&str>| TokenReport {
             mirror: None,
+            witness: false,
             token_id: id.to_owned(),
             node_id: node_id.map(str::to_owned),
             issued_by: "node1".to_owned(),

@@ -8,3 +8,4 @@ pub mod options;
 pub mod sandbox_mode;
 pub mod secret_file;
 pub mod system_paths;
+pub mod witness_options;

@@ -576,7 +576,7 @@ fn short_host_name() -> String {
 
 /// The IP address to listen on, and the host name if `--host` is one. It is not looked up: a node starts without a
 /// name server, and many hosts have their own name at a loopback address.
-fn parse_host(text: &str) -> Result<(IpAddr, Option<String>), CliError> {
+pub(super) fn parse_host(text: &str) -> Result<(IpAddr, Option<String>), CliError> {
     let name = addresses::parse_name(text);
     let ip = addresses::parse_ip(text).or(name.as_ref().map(|_| Ipv4Addr::UNSPECIFIED.into()));
     Ok((ip.ok_or_else(|| not_a_host(text))?, name))
@@ -667,7 +667,7 @@ fn admin_socket(
 }
 
 /// The address that peers use for a node that listens there.
-fn advertised(
+pub(super) fn advertised(
     listen: SocketAddr,
     name: Option<&str>,
     given: Option<&str>,
@@ -832,7 +832,7 @@ fn parse_brake(text: Option<&str>) -> Result<BrakeRule, CliError> {
 }
 
 /// The path of a flag as an absolute one, without `.` and `..` where that is safe.
-fn absolute(flag: &str, path: &Path) -> Result<PathBuf, CliError> {
+pub(super) fn absolute(flag: &str, path: &Path) -> Result<PathBuf, CliError> {
     let shown = path.display();
     if path.as_os_str().is_empty() {
         return Err(usage(format!("{flag} is empty. Pass a path, or leave it out.")));
@@ -858,7 +858,7 @@ pub fn default_state_dir(data_dir: &Path) -> Result<PathBuf, CliError> {
     Ok(data_dir.with_file_name(state))
 }
 
-fn no_port() -> CliError {
+pub(super) fn no_port() -> CliError {
     usage(
         "--port PORT is missing. It is the port on which the other hosts reach this one, for example --port 8001.",
     )

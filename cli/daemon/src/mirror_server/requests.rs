@@ -11,6 +11,7 @@ use pickbox_types::requests::Answer;
 use super::list::{MirrorList, wall_ms};
 use crate::member_admin::{name_of, status};
 use crate::token_admin::{KeyAdmin, own_entry};
+use crate::witness;
 
 impl MirrorList {
     /// Makes a mirror token, or revokes a mirror.
@@ -26,6 +27,9 @@ impl MirrorList {
 
     /// Handles a request about join tokens. Listing and revoking cover mirror tokens too.
     pub(crate) fn tokens(&self, request: TokenRequest, own: &KeyAdmin) -> Result<Reply, Refusal> {
+        if let TokenRequest::Create { name, is_witness: true, .. } = &request {
+            witness::tokens::check(name.as_ref(), &own.log, &self.0)?;
+        }
         let revoked = if let TokenRequest::Revoke(id) = &request { Some(*id) } else { None };
         match (own.tokens(request), revoked) {
             (Ok(Reply::Tokens(of_members)), _) => {
@@ -78,6 +82,7 @@ impl MirrorList {
             seconds_left: (token.expires_ms - now_ms) / 1_000,
             uses_left: token.uses,
             mirror: Some(MirrorTerms { directory: token.directory.clone() }),
+            witness: false,
         };
         Ok(set.tokens(now_ms).map(report).collect())
     }

@@ -12,7 +12,7 @@ use crate::command_line::scan::{Scanned, scan};
 use crate::command_line::{catalog, commands, help};
 
 /// Commands whose output is no answer about anything: there is no JSON of it.
-const NO_JSON: [&str; 11] = [
+const NO_JSON: [&str; 12] = [
     "pickbox completions",
     "pickbox hook serve",
     "pickbox lock",
@@ -23,6 +23,7 @@ const NO_JSON: [&str; 11] = [
     "pickbox node multi",
     "pickbox once",
     "pickbox run",
+    "pickbox witness",
     "pickboxd",
 ];
 
