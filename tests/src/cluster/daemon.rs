@@ -11,7 +11,7 @@ use pickbox_support::clock;
 pub use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 
-use super::{Door, Host, Place, http};
+use super::{Door, Host, Place, WITNESS, http};
 
 /// How long a daemon may take to end.
 const END: Duration = Duration::from_secs(30);
@@ -45,6 +45,7 @@ pub struct Daemon {
     pub host: Option<Host>,
     /// Its `--host`, if that is not the address of its host.
     pub host_name: Option<String>,
+    is_witness: bool,
     child: Option<Child>,
 }
 
@@ -62,11 +63,25 @@ impl Daemon {
             program: daemon_program(),
             host: None,
             host_name: None,
+            is_witness: false,
             child: None,
             name,
             port,
             admin_port,
             monitor_port: 0,
+        }
+    }
+
+    /// A witness that does not run yet.
+    pub(super) fn of_witness(place: &Place, port: u16) -> Self {
+        Self {
+            name: WITNESS.to_owned(),
+            folder: PathBuf::new(),
+            state: place.root.join(WITNESS),
+            log: place.logs.join(format!("{WITNESS}.log")),
+            program: tool_program(),
+            is_witness: true,
+            ..Self::new(place, 0, port, 0)
         }
     }
 
@@ -115,19 +130,23 @@ impl Daemon {
         words.push(self.program.to_string_lossy().into_owned());
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]);
-        command.arg("--config=none").arg(format!("--node-id={}", self.name));
+        command.arg(if self.is_witness { "witness" } else { "--config=none" });
+        command.arg(format!("--node-id={}", self.name));
         let address = self.host.as_ref().map(|host| host.address.to_string());
         if let Some(host) = self.host_name.clone().or(address) {
             command.arg(format!("--host={host}"));
         }
         command.arg(format!("--port={}", self.port));
-        command.arg(format!("--admin-port={}", self.admin_port));
-        command.arg(format!("--monitor-port={}", self.monitor_port));
-        if !self.entry.iter().any(|flag| flag.starts_with("--dashboard-port")) {
-            // It would be the same for all tests that run.
-            command.arg("--dashboard-port=0");
+        if !self.is_witness {
+            command.arg(format!("--admin-port={}", self.admin_port));
+            command.arg(format!("--monitor-port={}", self.monitor_port));
+            if !self.entry.iter().any(|flag| flag.starts_with("--dashboard-port")) {
+                // It would be the same for all tests that run.
+                command.arg("--dashboard-port=0");
+            }
+            command.arg("--data-dir").arg(&self.folder);
         }
-        command.arg("--data-dir").arg(&self.folder).arg("--state-dir").arg(&self.state);
+        command.arg("--state-dir").arg(&self.state);
         command.args(&self.entry);
         if let Ok(level) = std::env::var("LOG_LEVEL")
             && !self.entry.iter().any(|flag| flag.starts_with("--log-level"))

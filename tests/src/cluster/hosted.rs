@@ -11,7 +11,7 @@ impl Cluster {
     #[must_use]
     pub fn start_on_hosts(count: usize) -> Self {
         let network = Some(Network::new());
-        let mut cluster = Self { place: Place::new(), daemons: Vec::new(), network };
+        let mut cluster = Self::empty(Place::new(), network);
         for _ in 0..count {
             cluster.add_node();
         }
@@ -23,7 +23,7 @@ impl Cluster {
     #[must_use]
     pub fn start_on_hosts_in(places: impl IntoIterator<Item = Place>) -> Self {
         let network = Some(Network::new());
-        let mut cluster = Self { place: Place::new(), daemons: Vec::new(), network };
+        let mut cluster = Self::empty(Place::new(), network);
         for Place { root, launcher, .. } in places {
             let number = cluster.prepare_node();
             let daemon = &mut cluster.daemons[number];

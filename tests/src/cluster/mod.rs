@@ -25,6 +25,7 @@ mod runner;
 mod shell;
 mod small_disk;
 mod tree;
+mod witness;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -55,6 +56,7 @@ pub use runner::HookRunner;
 pub use shell::Shell;
 pub use small_disk::SmallDisk;
 pub use tree::{Entry, Kind, Tree, differences, read_tree, read_whole_tree};
+pub use witness::WITNESS;
 
 /// How long a change may take to be everywhere before a test fails; generous, since two cores carry
 /// three daemons and the test.
@@ -76,6 +78,7 @@ pub struct Cluster {
     daemons: Vec<Daemon>,
     /// Where they are hosts; none when all run on this machine.
     network: Option<Network>,
+    witness: Option<Daemon>,
 }
 
 /// Where and how the daemons of a cluster run.
@@ -106,6 +109,10 @@ impl Default for Place {
 }
 
 impl Cluster {
+    const fn empty(place: Place, network: Option<Network>) -> Self {
+        Self { place, daemons: Vec::new(), network, witness: None }
+    }
+
     /// A cluster of `count` nodes, all voters, with empty folders.
     #[must_use]
     pub fn start(count: usize) -> Self {
@@ -115,7 +122,7 @@ impl Cluster {
     /// The same, with more flags for each daemon.
     #[must_use]
     pub fn start_with(count: usize, flags: &[&str]) -> Self {
-        let mut cluster = Self { place: Place::new(), daemons: Vec::new(), network: None };
+        let mut cluster = Self::empty(Place::new(), None);
         for _ in 0..count {
             let number = cluster.prepare_node();
             let flags = flags.iter().map(ToString::to_string);
@@ -129,7 +136,7 @@ impl Cluster {
     /// The same of another version.
     #[must_use]
     pub fn start_program(count: usize, program: &Path) -> Self {
-        let mut cluster = Self { place: Place::new(), daemons: Vec::new(), network: None };
+        let mut cluster = Self::empty(Place::new(), None);
         for _ in 0..count {
             let number = cluster.prepare_node();
             program.clone_into(&mut cluster.daemons[number].program);
@@ -142,7 +149,7 @@ impl Cluster {
     /// The same in a directory that exists.
     #[must_use]
     pub fn start_in(place: Place, count: usize) -> Self {
-        let mut cluster = Self { place, daemons: Vec::new(), network: None };
+        let mut cluster = Self::empty(place, None);
         for _ in 0..count {
             cluster.add_node();
         }
@@ -349,7 +356,10 @@ impl Cluster {
         self.await_that("all nodes are voters", |cluster| {
             cluster.running().into_iter().all(|number| {
                 cluster.status(number).is_some_and(|report| {
-                    let voters = report.members.iter().filter(|one| one.role == MemberRole::Voter);
+                    let voters = report
+                        .members
+                        .iter()
+                        .filter(|one| one.role == MemberRole::Voter && one.node_id != WITNESS);
                     let is_joining =
                         report.reasons.iter().any(|it| it.kind == ProblemKind::Joining);
                     report.leader_id.is_some() && voters.count() == count && !is_joining
@@ -456,6 +466,10 @@ impl Cluster {
             // Writing to a String cannot fail.
             let _ = write!(text, "--- {} ({state})\n{status}\n{log}\n", daemon.name);
         }
+        if let Some(witness) = &self.witness {
+            let _ =
+                write!(text, "--- {WITNESS}\n{}{}\n", self.witness_status(), witness.log_tail());
+        }
         text
     }
 }
@@ -463,7 +477,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         let failed = std::thread::panicking();
-        for daemon in &mut self.daemons {
+        for daemon in self.daemons.iter_mut().chain(&mut self.witness) {
             daemon.signal(Signal::KILL);
             daemon.await_exit();
             assert!(
