@@ -14,11 +14,11 @@ use pickbox_daemon::one_start;
 use pickbox_daemon::readmission::Readmission;
 use pickbox_raft::disk::RealDisk;
 use pickbox_raft::identity::Identity;
-use pickbox_raft::join::survey;
+use pickbox_raft::join::{JoinError, SurveyError, dismiss, survey};
 use pickbox_raft::keys::KeyRing;
 use pickbox_raft::net::LogStatus as Standing;
 use pickbox_raft::recover::Survivor;
-use pickbox_raft_core::ids::{LogPosition, NodeId};
+use pickbox_raft_core::ids::{Index, LogPosition, NodeId, Term};
 use pickbox_raft_core::members::{Member, Members};
 use pickbox_setup::NodeService;
 use pickbox_store::engine::{StateDir, open_index};
@@ -44,6 +44,11 @@ pub(crate) struct RecoverArguments {
     /// re-create the cluster with this host as the only one; changes that only the other hosts had are lost
     #[argh(switch)]
     force_new_cluster: bool,
+
+    /// with --force-new-cluster: go on although the witness does not answer, because it is permanently lost too. If it
+    /// ever runs again with its old state, it can form a second cluster with the lost host
+    #[argh(switch)]
+    witness_lost: bool,
 
     /// print JSON
     #[argh(switch)]
@@ -93,6 +98,9 @@ fn no_node(installed: &[InstalledNode]) -> CliError {
 }
 
 pub(crate) fn run(arguments: &RecoverArguments) -> Result<Exit, CliError> {
+    if arguments.witness_lost && !arguments.force_new_cluster {
+        return Err(CliError::Usage("--witness-lost needs --force-new-cluster.".to_owned()));
+    }
     let (state_dir, unit) = if let Some(state_dir) = &arguments.state_dir {
         (state_dir.clone(), None)
     } else {
@@ -196,6 +204,9 @@ fn recover(arguments: &RecoverArguments, state_dir: &Path) -> Result<Option<Recr
         in_words(&survivor, &answers)
     };
     output::show(text.as_bytes())?;
+    if advice == Advice::Here {
+        warn_of_later_entries(last, &answers);
+    }
     match advice {
         Advice::NotLost { there, voters } => Err(CliError::Cluster(format!(
             "The majority is not lost: {there} of {voters} voting hosts are available, including this one. No \
@@ -209,7 +220,10 @@ fn recover(arguments: &RecoverArguments, state_dir: &Path) -> Result<Option<Recr
         Advice::Other(name) => Err(CliError::Cluster(format!(
             "{name} has changes that this host lacks. Run `pickbox recover` there."
         ))),
-        Advice::Here if arguments.force_new_cluster => found_anew(survivor).map(Some),
+        Advice::Here if arguments.force_new_cluster => {
+            dismiss_witnesses(&survivor, &keys, arguments)?;
+            found_anew(survivor).map(Some)
+        }
         Advice::Here => {
             output::say(
                 "Nothing was changed. To re-create the cluster from this host, run this command again with \
@@ -288,7 +302,9 @@ fn advise(
             member.id == id
                 && match answer {
                     SurveyResult::Here => true,
-                    SurveyResult::Runs(standing) => is_it(standing, id),
+                    SurveyResult::Runs(standing) => {
+                        is_it(standing, id) && (!id.is_witness() || helps(standing, last))
+                    }
                     SurveyResult::Silent(_) => false,
                 }
         })
@@ -298,9 +314,11 @@ fn advise(
     if members.has_majority(is_there) {
         return Advice::NotLost { there, voters };
     }
-    let order = |at: LogPosition| (at.term, at.index);
+    // A witness has no files to recover from.
     let others = answers.iter().filter_map(|(member, answer)| match answer {
-        SurveyResult::Runs(standing) if is_it(standing, member.id) => Some(standing),
+        SurveyResult::Runs(standing) if is_it(standing, member.id) && !member.id.is_witness() => {
+            Some(standing)
+        }
         _ => None,
     });
     match others.max_by_key(|standing| order(standing.last)) {
@@ -309,11 +327,78 @@ fn advise(
     }
 }
 
+/// The key by which elections compare the ends of logs.
+const fn order(at: LogPosition) -> (Term, Index) {
+    (at.term, at.index)
+}
+
+/// Whether a witness counts for a majority with the server whose log ends at `last`.
+fn helps(witness: &Standing, last: LogPosition) -> bool {
+    // A witness that refuses this server, as after another one has dismissed it, names no term and no log.
+    let would_vote = witness.term > Term::ZERO && order(witness.last) <= order(last);
+    would_vote || witness.leader.is_some()
+}
+
+/// Says so if the witness has entries that this server lacks: the other server went on alone.
+fn warn_of_later_entries(last: LogPosition, answers: &[(&Member, SurveyResult)]) {
+    for (member, answer) in answers.iter().filter(|(member, _)| member.id.is_witness()) {
+        if let SurveyResult::Runs(standing) = answer
+            && order(standing.last) > order(last)
+        {
+            output::say(format_args!(
+                "Warning: the other host went on without this one, up to entry {} according to the witness {}. Only \
+                 that host has those changes, and a recovery here loses them. If it can be started, do that instead.",
+                standing.last.index, member.name
+            ));
+        }
+    }
+}
+
+/// Makes the witness leave the former cluster, before anything changes here. Otherwise the lost server could return, be
+/// a majority with it, and run the services a second time.
+fn dismiss_witnesses(
+    survivor: &Survivor<RealDisk>,
+    keys: &KeyRing,
+    arguments: &RecoverArguments,
+) -> Result<(), CliError> {
+    for witness in survivor.members().peers().filter(|member| member.id.is_witness()) {
+        let name = &witness.name;
+        let text = match dismiss(witness, survivor.identity(), keys) {
+            Ok(()) => continue,
+            // A witness that answers is not lost, whatever the flag says.
+            Err(SurveyError::Refused(JoinError::Refused { reason, .. })) => format!(
+                "The witness {name} refuses to leave the cluster: {reason}. Nothing was changed. Check whether the \
+                 other host runs, or was recovered already."
+            ),
+            Err(_) if arguments.witness_lost => {
+                output::say(format_args!(
+                    "Warning: the witness {name} was not told of the recovery. Never start it again with its old \
+                     state: delete its state directory."
+                ));
+                continue;
+            }
+            Err(error) => format!(
+                "The witness {name} at {} cannot be reached ({error}), so nothing was changed. It must leave the \
+                 former cluster first: otherwise it could form a second cluster with the lost host, and services \
+                 would run twice. Start it, and run this command again. If it is permanently lost, or its state \
+                 directory was deleted, add --witness-lost.",
+                witness.address
+            ),
+        };
+        return Err(CliError::Cluster(text));
+    }
+    Ok(())
+}
+
 fn found_anew(survivor: Survivor<RealDisk>) -> Result<Recreated, CliError> {
     let (me, members) = (survivor.identity().node, survivor.members());
     let name = survivor.identity().name.clone();
     let listed = members.peers().find(|member| member.id == me);
     let address = listed.map(|member| member.address.clone()).unwrap_or_default();
+    let witness = members.peers().find(|member| member.id.is_witness());
+    let of_witness = witness.map(|Member { name, .. }| {
+        format!(" The witness {name} needs a new token, from `pickbox token create --witness --node {name}`.")
+    });
     let disk = survivor.disk().clone();
     let founded = survivor.found_anew(&address).map_err(AnyError::from);
     let founded = founded.and_then(|epoch| Readmission::unmark(&disk).map(|()| epoch));
@@ -325,7 +410,7 @@ fn found_anew(survivor: Survivor<RealDisk>) -> Result<Recreated, CliError> {
     })?;
     let done = format!(
         "{name} is now the only host of the cluster (epoch {epoch}). Mirrors keep the files that only they have in `recovered` of their work directories."
-    );
+    ) + &of_witness.unwrap_or_default();
     Ok(Recreated { done, address })
 }
 
@@ -335,7 +420,11 @@ fn in_words(survivor: &Survivor<RealDisk>, answers: &[(&Member, SurveyResult)]) 
         ["NODE", "NUMBER", "ROLE", "ADDRESS", "LAST", "TERM", "STATE"].map(str::to_owned).to_vec(),
     ];
     for (member, answer) in answers {
-        let role = if member.role.is_voter() { "voter" } else { "learner" };
+        let role = match member.role {
+            _ if member.id.is_witness() => "witness",
+            role if role.is_voter() => "voter",
+            _ => "learner",
+        };
         let (at, state) = match answer {
             SurveyResult::Here => (Some(last), "stopped (this host)".to_owned()),
             SurveyResult::Runs(standing) if standing.node == member.id => {
@@ -351,7 +440,7 @@ fn in_words(survivor: &Survivor<RealDisk>, answers: &[(&Member, SurveyResult)]) 
         let cell = |number: Option<u64>| number.map_or("?".to_owned(), |number| number.to_string());
         rows.push(vec![
             member.name.clone(),
-            member.id.to_string(),
+            member.id.unmarked().to_string(),
             role.to_owned(),
             member.address.clone(),
             cell(at.map(|at| at.index.get())),
@@ -387,8 +476,9 @@ fn in_json(
             };
             json!({
                 "node_id": member.name,
-                "number": member.id.get(),
+                "number": member.id.unmarked().get(),
                 "voter": member.role.is_voter(),
+                "witness": member.id.is_witness(),
                 "address": member.address,
                 "state": state,
                 "last": last,
@@ -415,7 +505,7 @@ fn in_json(
 #[cfg(test)]
 mod tests {
     use pickbox_base::installed::instance::Instance;
-    use pickbox_raft_core::ids::{ClusterId, Epoch, Index, Term};
+    use pickbox_raft_core::ids::{ClusterId, Epoch};
     use pickbox_raft_core::members::MemberRole;
 
     use super::*;
@@ -461,6 +551,33 @@ mod tests {
         let text = no_node(&nodes.map(|(name, folder)| installed_node(name, folder))).to_string();
         assert!(text.ends_with("--folder /srv/a\n  pickbox recover --folder '/srv/b c'"), "{text}");
         assert!(no_node(&[]).to_string().contains("--state-dir"));
+    }
+
+    #[test]
+    fn a_witness_counts_only_if_it_would_help_and_is_never_the_survivor() {
+        let me = Identity {
+            cluster: ClusterId::default(),
+            epoch: Epoch::ZERO,
+            node: NodeId::new(1),
+            name: "node1".to_owned(),
+        };
+        let id = NodeId::new(3).as_witness();
+        let all = vec![member(1), member(2), Member { id, ..member(3) }];
+        let members =
+            Members { members: all.clone(), next_id: NodeId::new(4), ..Members::default() };
+        let advice = |last, leader| {
+            let SurveyResult::Runs(standing) = runs(id.get(), last) else { unreachable!() };
+            let witness = SurveyResult::Runs(Standing { leader, ..standing });
+            let answers = [SurveyResult::Here, SurveyResult::Silent(String::new()), witness];
+            advise(&me, &members, at(3, 10), &all.iter().zip(answers).collect::<Vec<_>>())
+        };
+        let not_lost = Advice::NotLost { there: 2, voters: 3 };
+        assert_eq!(advice(at(3, 10), None), not_lost);
+        assert_eq!(advice(at(2, 99), None), not_lost);
+        assert_eq!(advice(at(3, 11), Some(NodeId::new(2))), not_lost);
+        assert_eq!(advice(at(3, 11), None), Advice::Here);
+        assert_eq!(advice(at(4, 1), None), Advice::Here);
+        assert_eq!(advice(at(0, 0), None), Advice::Here, "it refuses this server");
     }
 
     /// The right survivor is the one with the highest last term, then index; with a majority there
