@@ -107,9 +107,9 @@ impl Leader {
             transfer,
             uncommitted_bytes,
             slow_disk_pause_until,
-            witness: WitnessFeed { released, next_batch, unshared, left_out },
+            witness: WitnessFeed { released, next_batch, unshared, settled, left_out },
         } = self;
-        (released, next_batch.map(|due| from(now, due)), unshared, left_out).hash(hasher);
+        (released, next_batch.map(|due| from(now, due)), unshared, settled, left_out).hash(hasher);
         for peer in peers {
             peer.digest(now, hasher);
         }

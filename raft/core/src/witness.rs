@@ -51,6 +51,9 @@ pub(crate) struct WitnessFeed {
     pub(crate) next_batch: Option<Time>,
     /// The entries up to here may be on one server only, or name contents that are.
     pub(crate) unshared: Index,
+    /// This leader's first entry, or its newest list of members. Unlike [`Core::members_index`], it does not move when
+    /// the log is compacted.
+    pub(crate) settled: Index,
     /// The servers without which this leader goes on. Contents need not reach them before they are proposed.
     pub(crate) left_out: Vec<NodeId>,
 }
@@ -101,6 +104,20 @@ impl Peer {
         } else {
             Standing::Awaited
         }
+    }
+}
+
+impl Leader {
+    /// The last entry that is on the disk of a server that can be elected later. `own` is what this leader's disk has.
+    /// A witness with more would refuse its vote to every server.
+    fn stored_for_election(&self, members: &Members, me: NodeId, own: Index) -> Index {
+        // A power cut takes away what this disk lacks, and this server may be the only one that is left.
+        if members.voting_servers().any(|id| id == me) {
+            return own;
+        }
+        // A leader that is removed or demoted steps down for good, so one of those that stay must have the entry.
+        let staying = members.voting_servers().filter_map(|id| self.peer(id));
+        staying.map(|peer| peer.matched).max().unwrap_or_default().min(own)
     }
 }
 
@@ -155,7 +172,7 @@ impl Core {
         }
         // An earlier leader may have been alone with any entry before this one's first, and a server that has just
         // become a voter may still lack any content.
-        let settled = leader.start.max(self.log.members_index());
+        let settled = leader.witness.settled;
         // What the witness was *sent* counts, not what it has confirmed: it may have stored that by now.
         let needed = settled.max(leader.witness.unshared);
         if let Some(server) = members.voting_servers().find(|id| !self.has_all(leader, *id, needed))
@@ -224,20 +241,22 @@ impl Core {
             }
         }
         let is_alone = !members.has_majority(|id| prompt.contains(&id));
+        let stored =
+            leader.stored_for_election(members, self.config.id, self.journal.durable_index());
+        let listed = Some(self.log.members_index()).filter(|at| *at > self.log.base().index);
         let feed = &mut leader.witness;
+        feed.settled = feed.settled.max(leader.start).max(listed.unwrap_or_default());
         let before = feed.released;
         if is_alone {
             absent.retain(|id| members.is_voter(*id));
             feed.left_out = absent;
             feed.unshared = last;
-            // Never more than this disk has. After a power cut here, a witness that is ahead would refuse its vote to
-            // the only server that is left.
-            feed.released = before.max(self.journal.durable_index());
+            feed.released = before.max(stored);
         } else {
             feed.left_out.clear();
             // A new leader and new members do not wait for the batch: see `Redundancy::WitnessBehind`. Nor does a
             // witness that has to catch up before it votes.
-            let is_urgent = before < leader.start.max(self.log.members_index())
+            let is_urgent = before < feed.settled
                 || members.everyone().any(|id| id.is_witness() && !members.is_voter(id));
             if is_urgent || feed.next_batch.is_none_or(|due| self.now >= due) {
                 // A committed entry is on both servers, unless it is within `unshared`.
