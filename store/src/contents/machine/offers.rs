@@ -269,7 +269,10 @@ impl Machine {
 
     /// The live file itself is synced. This suffices if this node is the only voter.
     pub(super) fn live_synced(&mut self, ticket: Ticket) {
-        if let Some(offer) = self.offers.active.get_mut(&ticket) {
+        // A copy that is being made has to be finished all the same.
+        if let Some(offer) = self.offers.active.get_mut(&ticket)
+            && offer.own == OwnCopy::Syncing
+        {
             offer.own = OwnCopy::Synced;
         }
         self.check_offer(ticket);
@@ -484,6 +487,11 @@ impl Machine {
         } else {
             (OwnCopy::Making, Action::CopyOwn(ticket))
         };
+        // After the offer, the copy stays only if the history has room. Without a peer that holds the content, a power
+        // outage before the next checkpoint would then take the last bytes of a committed version.
+        if quorum.lacks_server && matches!(offer.request.file, OfferedFile::Live(_)) {
+            self.act(Action::SyncLive(ticket));
+        }
         self.make_own(ticket, own, action);
     }
 

@@ -97,6 +97,8 @@ pub(super) struct Node {
     partials: BTreeMap<PullKey, (u64, u64, BTreeSet<ContentId>)>,
     pub(super) events: Vec<ContentEvent>,
     pub(super) full: bool,
+    /// How often an offered file itself was synced.
+    pub(super) live_syncs: usize,
     finishing: Vec<Done>,
     /// The bytes that the current message has, or lists.
     message_bytes: u64,
@@ -135,7 +137,10 @@ impl Node {
                 node.open.remove(&ticket);
                 node.hashing.remove(&ticket);
             }
-            Action::SyncLive(ticket) => return Some(Done::LiveSynced(ticket)),
+            Action::SyncLive(ticket) => {
+                node.live_syncs += 1;
+                return Some(Done::LiveSynced(ticket));
+            }
             Action::CopyOwn(ticket) | Action::TakeDraft(ticket, _) => {
                 let (_, live) = node.open[&ticket].clone();
                 let pull = PullKey::Own(ticket);
@@ -266,6 +271,7 @@ impl Net {
             partials: BTreeMap::new(),
             events: Vec::new(),
             full: false,
+            live_syncs: 0,
             finishing: Vec::new(),
             message_bytes: 0,
         };

@@ -41,6 +41,22 @@ fn an_offer_is_held_once_a_majority_has_it_synced() {
     assert!(!net.node(1).staging.contains_key(&content(7)), "the origin makes no copy");
 }
 
+/// A witness stands in for the other server, which fetches the version later. A cluster of one needs no copy.
+#[test]
+fn a_server_that_goes_on_alone_syncs_the_file_and_keeps_a_copy() {
+    for lacks_server in [true, false] {
+        let mut net = Net::connected(1);
+        net.node(1).files.insert(path("f"), large(7, 2));
+        let mut request = net.offer_request(1, 1, "f");
+        request.quorum.lacks_server = lacks_server;
+        net.command(1, ContentCommand::Offer(request));
+        net.settle();
+        assert_eq!(net.held(1, 1), Some((content(7), vec![node(1)])));
+        assert_eq!(net.node(1).live_syncs, 1);
+        assert_eq!(net.node(1).staging.contains_key(&content(7)), lacks_server);
+    }
+}
+
 #[test]
 fn an_offer_waits_for_a_majority_and_no_longer() {
     let mut net = Net::connected(5);
