@@ -21,6 +21,10 @@ impl Engine {
         self.looked_at();
         let peers = self.peers();
         self.cluster.peer_statuses.keep_members(&peers);
+        // With a witness, `OK` promises that a machine may fail now, and the leader may just have gone on alone.
+        if self.index.members().witness().is_some() {
+            self.cluster.peer_statuses.outdate();
+        }
         for peer in peers {
             if self.cluster.peer_statuses.ask(peer, self.clock.now_ms) {
                 // The request needs no number, since any status serves all clients that wait.

@@ -66,6 +66,11 @@ impl PeerStatusCache {
         self.known.retain(|id, _| members.contains(id));
     }
 
+    /// Lets no answer be reused that has come so far.
+    pub(super) fn outdate(&mut self) {
+        self.known.values_mut().for_each(|known| known.is_outdated = true);
+    }
+
     /// Whether a node has to be asked now. If so, this counts as asked.
     pub(in crate::engine) fn ask(&mut self, peer: NodeId, now_ms: u64) -> bool {
         let is_due = self.is_due(peer, now_ms);
