@@ -57,7 +57,7 @@ pub use report::status::StatusReport;
 pub use report::verdict::ClusterVerdict;
 pub use report::{
     doubt, history, hooks, node_report, problems, service_briefs, service_words, serving, status,
-    transfers, verdict, why,
+    transfers, verdict, why, witness,
 };
 pub use server::admin_group::{GroupSource, SystemGroups, user_number};
 pub use server::denial::{DEFAULT_ADMIN_GROUP, READER_GRANT, admin_grant};

@@ -83,12 +83,19 @@ groups:
           summary: "The service in {{ $labels.directory }} is down or keeps failing"
           description: "`pickbox service list --folder {{ $labels.cluster }}` shows how its last turns ended."
       - alert: PickboxNoStandby
-        expr: max by (cluster, directory) (pickbox_problem{kind="no-standby"})
+        expr: max by (cluster, directory) (pickbox_problem{kind="no-standby",directory!=""})
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The service in {{ $labels.directory }} has no standby"
           description: "It stops if its host fails. Start `pickbox own` on another host, or read its messages there."
+      - alert: PickboxOneCopy
+        expr: max by (cluster) (pickbox_problem{kind="no-standby",directory=""})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Only one server has a current copy of the folder"
+          description: "If that server fails, Pickbox waits for it or for you. `pickbox status --folder {{ $labels.cluster }}` names it, and says what the other one lacks."
       - alert: PickboxCuts
         expr: max by (cluster, kind, directory) (pickbox_problem{kind=~"cuts?-.*"})
         for: 1m

@@ -13,8 +13,10 @@ interface Status {
   node_id: string; cluster_id: string; leader_id: string | null; version: string; data_dir: string | null;
   is_removed: boolean; upgrade: string | null; commit_index: number; applied_index: number;
   conflicts: number; root_digest: string; counters: Record<string, number>;
-  nodes: Host[]; mirrors?: Mirror[]; writers?: Writer[]; unknown_services?: UnknownService[];
+  nodes: Host[]; mirrors?: Mirror[]; writers?: Writer[]; unknown_services?: UnknownService[]; witness?: Witness;
 }
+
+interface Witness { node_id: string; address: string; is_working: boolean }
 
 interface Problem {
   kind: string; node_id: string; is_mirror: boolean; hook: string | null; hold: string | null; directory: string | null;

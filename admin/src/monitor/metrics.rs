@@ -364,6 +364,23 @@ const REPORT_METRICS: &[ReportMetric] = &[
         },
     },
     ReportMetric {
+        name: "pickbox_witness_working",
+        kind: MetricKind::Gauge,
+        help: "Whether the witness votes, follows a leader, and is in touch with the servers.",
+        values: |report| {
+            let witness = report.witness_state().into_iter();
+            witness
+                .map(|it| (member(&it.node_id), Value::Count(u64::from(it.is_working))))
+                .collect()
+        },
+    },
+    ReportMetric {
+        name: "pickbox_one_copy",
+        kind: MetricKind::Gauge,
+        help: "Whether only one server beside a witness is known to have a current copy; 0 without a witness.",
+        values: |report| one(u64::from(report.may_have_one_copy())),
+    },
+    ReportMetric {
         name: "pickbox_member_placed_index",
         kind: MetricKind::Gauge,
         help: "Index up to which all changes have been written to the member's folder.",
@@ -568,7 +585,7 @@ fn of_services(
     let mut values = Vec::new();
     for service in report.writers.iter().filter(|it| it.is_service) {
         let directory = service.directory.replace('\\', r"\\").replace('"', "\\\"");
-        for name in report.members.iter().map(|member| &member.node_id) {
+        for name in report.servers().map(|member| &member.node_id) {
             let labels = format!("{{member=\"{name}\",directory=\"{directory}\"}}");
             values.extend(value(service, name).map(|value| (labels, value)));
         }
@@ -649,6 +666,8 @@ fn write_histogram(out: &mut String, name: &str, distribution: &Distribution) ->
 mod tests {
     use std::collections::BTreeMap;
 
+    use pickbox_raft_core::ids::NodeId;
+
     use super::*;
     use crate::report::hooks::tests::failing;
     use crate::report::status::tests::healthy;
@@ -666,6 +685,7 @@ mod tests {
         let counters = counted.iter().map(|metric| (metric.key.to_owned(), 7)).collect();
         let mut report = healthy();
         report.nodes[1].vitals.as_mut().unwrap().hooks = vec![failing()];
+        report.members[2].number = NodeId::new(3).as_witness().get();
         let service = WriterStatus {
             is_service: true,
             writer: "node1".to_owned(),

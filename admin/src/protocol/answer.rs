@@ -22,6 +22,7 @@ STATUS json               the same as one line of JSON
 FORWARD {json}            commit op (write|delete), path, data (base64), hash, node_id, sequence
 MEMBERS                   list the members of the cluster
 MEMBERS json              the same as one line of JSON
+LOCAL MEMBERS [json]      the same without asking the other members how far they are
 ADD_VOTER id address      add a member that votes once it has caught up: ADD_VOTER node4 127.0.0.1:8004
 ADD_LEARNER id address    add a member that replicates the folder but does not vote
 REMOVE id                 remove a member
@@ -30,7 +31,7 @@ PROMOTE id                make a learner a voter
 DEMOTE id                 make a voter a learner
 MOVE id address           change a member's address
 TRANSFER [id]             transfer leadership to another voter
-TOKEN CREATE [for NAME] [ttl DURATION]  create a token that lets one node join; valid for 1h by default
+TOKEN CREATE [witness] [for NAME] [ttl DURATION]  create a token that lets one node join; valid for 1h by default
 TOKEN LIST                list the unused join tokens; TOKEN LIST json prints JSON
 TOKEN REVOKE id           revoke a join token
 MIRROR TOKEN [for NAME] [ttl DURATION] [uses N] [path PATH]  create a token that admits mirrors of a directory

@@ -60,7 +60,7 @@ impl AdminCommand {
             Self::Rights(_) => "RIGHTS",
             Self::Auth(_) => "AUTH",
             Self::File(command) => command.word(),
-            Self::Ask(Request::Status, Form::MembersText | Form::MembersJson) => "MEMBERS",
+            Self::Ask(_, Form::MembersText | Form::MembersJson) => "MEMBERS",
             Self::Ask(Request::Status | Request::Own, _) => "STATUS",
             Self::Ask(Request::Forward(_), _) => "FORWARD",
             Self::Ask(Request::Change(change), _) => change.word(),
@@ -128,7 +128,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<AdminCommand, Refusal> {
     match word.to_ascii_uppercase().as_slice() {
         b"STATUS" => parse_status(rest),
         b"FORWARD" => ask(Request::Forward(Forward::parse(rest)?)),
-        b"MEMBERS" => parse_members(rest),
+        b"MEMBERS" => parse_members(Request::Status, rest),
         b"LOCAL" => parse_local(rest),
         b"TOKEN" => parse_token(rest),
         b"TRANSFER" => ask(Request::Transfer(members::parse_transfer(rest)?)),
@@ -220,6 +220,9 @@ fn parse_look(word: &[u8], rest: &[u8]) -> Option<Result<Lookup, Refusal>> {
 
 fn parse_local(rest: &[u8]) -> Result<AdminCommand, Refusal> {
     let (word, rest) = split_word(rest);
+    if word.eq_ignore_ascii_case(b"MEMBERS") {
+        return parse_members(Request::Own, rest);
+    }
     if let Some(command) = files::parse(word, rest, Freshness::Local) {
         return command.map(AdminCommand::File);
     }
@@ -230,7 +233,7 @@ fn parse_local(rest: &[u8]) -> Result<AdminCommand, Refusal> {
     }
     let usage = || {
         Err(bad(
-            "LOCAL must be followed by LOG, CAT, FIND, CONFLICTS, STAT, LIST, HISTORY, MOMENT, \
+            "LOCAL must be followed by LOG, CAT, FIND, CONFLICTS, MEMBERS, STAT, LIST, HISTORY, MOMENT, \
              TREE, CHANGES, SNAPSHOT LIST, RULE LIST or OPEN path r",
         ))
     };
@@ -255,13 +258,13 @@ fn parse_status(rest: &[u8]) -> Result<AdminCommand, Refusal> {
     Ok(AdminCommand::Ask(Request::Status, form))
 }
 
-fn parse_members(rest: &[u8]) -> Result<AdminCommand, Refusal> {
+fn parse_members(request: Request, rest: &[u8]) -> Result<AdminCommand, Refusal> {
     let form = match rest.to_ascii_lowercase().as_slice() {
         b"" => Form::MembersText,
         b"json" => Form::MembersJson,
         _ => return Err(bad("usage: MEMBERS or MEMBERS json")),
     };
-    Ok(AdminCommand::Ask(Request::Status, form))
+    Ok(AdminCommand::Ask(request, form))
 }
 
 fn parse_held(rest: &[u8]) -> Result<AdminCommand, Refusal> {
@@ -294,7 +297,7 @@ fn parse_decision(decision: HoldDecision, rest: &[u8]) -> Result<Request, Refusa
 fn parse_token(rest: &[u8]) -> Result<AdminCommand, Refusal> {
     let text = str::from_utf8(rest).unwrap_or_default();
     let words: Vec<&str> = text.split_ascii_whitespace().collect();
-    let usage = "usage: TOKEN CREATE [for NAME] [ttl DURATION] [uses N], TOKEN LIST [json] or TOKEN REVOKE id";
+    let usage = "usage: TOKEN CREATE [witness] [for NAME] [ttl DURATION] [uses N], TOKEN LIST [json] or TOKEN REVOKE id";
     let (word, rest) = words.split_first().ok_or_else(|| bad(usage))?;
     let (request, form) = match (word.to_ascii_uppercase().as_str(), rest) {
         ("CREATE", words) => (join_tokens::parse_create(words)?, Form::Text),
@@ -632,6 +635,7 @@ mod tests {
         assert_eq!(request("ROTATE_KEY Anyway"), Request::RotateKey(AbsentMembers::Leave));
         assert_eq!(parse(b"MEMBERS").unwrap(), members(Form::MembersText));
         assert_eq!(parse(b"members JSON").unwrap(), members(Form::MembersJson));
+        assert_eq!(request("LOCAL MEMBERS json"), Request::Own);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use serde::Serialize;
 use crate::report::node_report::Reached;
 use crate::report::problems::ProblemKind;
 use crate::report::status::{BEHIND_MAX, StatusReport};
+use crate::report::witness::WitnessState;
 
 /// The most services that a sentence names.
 const NAMED_MAX: usize = 3;
@@ -42,12 +43,14 @@ pub struct UnknownService {
     pub text: String,
 }
 
-/// The JSON of a report. It has the field for which the released type has no room.
+/// The JSON of a report. It has the fields for which the released type has no room.
 #[derive(Serialize)]
 struct ReportJson<'a> {
     #[serde(flatten)]
     report: &'a StatusReport,
     unknown_services: Vec<UnknownService>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    witness: Option<WitnessState>,
 }
 
 impl StatusReport {
@@ -55,7 +58,7 @@ impl StatusReport {
     #[must_use]
     pub fn as_json(&self) -> impl Serialize {
         let unknown_services = self.writers.iter().filter_map(|it| self.unknown(it)).collect();
-        ReportJson { report: self, unknown_services }
+        ReportJson { report: self, unknown_services, witness: self.witness_state() }
     }
 
     /// Why this host cannot know the state of a service, if so. The report must have its problems.

@@ -18,4 +18,5 @@ mod unservable;
 pub(crate) mod upgrade;
 pub mod verdict;
 pub mod why;
+pub mod witness;
 mod writers;

@@ -140,6 +140,12 @@ impl StatusReport {
                 row.push(cell);
             }
         }
+        if let Some(witness) = self.witness() {
+            // It has no folder, and so none of the figures.
+            let mut row = vec![witness.node_id.clone(), "witness".to_owned()];
+            row.resize(rows.first().map_or(0, Vec::len), "-".to_owned());
+            rows.push(row);
+        }
         let sides = [[Side::Left; 2].as_slice(), &[Side::Right; 6]].concat();
         table(&rows, &sides)
     }

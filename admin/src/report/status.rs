@@ -415,7 +415,7 @@ impl StatusReport {
 
     /// The message for a node that was removed, with what to do about it.
     pub(crate) fn removed_words(&self) -> String {
-        let others = self.members.iter().filter(|member| member.node_id != self.node_id);
+        let others = self.servers().filter(|member| member.node_id != self.node_id);
         let member = others.map(|member| member.address.as_str()).next().unwrap_or("HOST:PORT");
         let member = shell_word(member);
         format!(
@@ -505,7 +505,7 @@ impl StatusReport {
 
     fn write_members(&self, out: &mut String) -> fmt::Result {
         self.members.iter().try_for_each(|member| {
-            write!(out, "member.{}: {} {}", member.node_id, member.address, member.role)?;
+            write!(out, "member.{}: {} {}", member.node_id, member.address, member.role_words())?;
             if let Some(number) = member.replaces {
                 write!(out, " replaces {}", self.name_of(number))?;
             }
@@ -553,6 +553,7 @@ impl StatusReport {
         self.alarms.iter().try_for_each(|line| writeln!(out, "alarm: {line}"))?;
         self.notices.iter().try_for_each(|line| writeln!(out, "notice: {line}"))?;
         self.upgrade.iter().try_for_each(|words| writeln!(out, "upgrade: {words}"))?;
+        self.witness_state().iter().try_for_each(|it| writeln!(out, "witness: {}", it.text))?;
         writeln!(out, "conflicts: {}", self.conflicts)?;
         self.history_words().iter().try_for_each(|words| writeln!(out, "history: {words}"))?;
         writeln!(out, "root_digest: {}", self.root_digest)?;

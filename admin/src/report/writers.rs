@@ -78,7 +78,7 @@ impl StatusReport {
             "no host can change {directory}, because its writer {writer} is not in the cluster: choose another \
              one with `pickbox rule set PATTERN writer=NODE`, or remove the rule"
         );
-        let is_member = self.members.iter().any(|member| member.node_id == *writer);
+        let is_member = self.servers().any(|member| member.node_id == *writer);
         (!is_member).then(|| Problem::new(ProblemKind::WriterMissing, &self.node_id, text))
     }
 

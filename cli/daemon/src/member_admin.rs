@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crossbeam_channel::{Receiver, bounded, select};
+use crossbeam_channel::{Receiver, Sender, bounded, select};
 use pickbox_admin::join_tokens::TokenRequest;
 use pickbox_admin::members::{Aim as Wanted, MemberChange, NodeName};
 use pickbox_admin::mirrors::MirrorRequest;
@@ -21,8 +21,10 @@ use pickbox_raft_core::members::{Member, MemberRole as RaftRole};
 use pickbox_support::clock;
 use pickbox_types::alarm::Alarm;
 use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::requests::Request;
 
 use crate::mirror_server::list::MirrorList;
+use crate::redundancy::check_departure;
 use crate::status_report::tell;
 use crate::token_admin::KeyAdmin;
 
@@ -77,7 +79,7 @@ pub(crate) fn serve_requests(
 
 fn handle(what: MemberOperation, own: &KeyAdmin, mirrors: &MirrorList) -> Result<Reply, Refusal> {
     match what {
-        MemberOperation::Change(change) => change_members(change, &own.log),
+        MemberOperation::Change(change) => change_members(change, &own.log, &mirrors.0),
         MemberOperation::Transfer(to) => transfer(to.as_ref(), &own.log),
         MemberOperation::Token(request) => mirrors.tokens(request, own),
         MemberOperation::Mirror(request) => mirrors.handle(request, own),
@@ -85,17 +87,22 @@ fn handle(what: MemberOperation, own: &KeyAdmin, mirrors: &MirrorList) -> Result
     }
 }
 
-fn change_members(change: MemberChange, log: &Handle) -> Result<Reply, Refusal> {
+fn change_members(
+    change: MemberChange,
+    log: &Handle,
+    engine: &Sender<Request>,
+) -> Result<Reply, Refusal> {
     let members = status(log)?.members;
     let order = order(&change, &members)?;
+    check_departure(&order, log, engine)?;
     let removed = match &order {
         Change::Remove(id) => Some(*id),
         _ => None,
     };
     match ask_to_change(&order, log) {
-        Ok(member) => Ok(Reply::Changed { number: member.id.get(), change }),
+        Ok(member) => Ok(Reply::Changed { number: member.id.unmarked().get(), change }),
         Err(ChangeRefusal::Unknown) if removed.is_some_and(|id| await_gone(id, log)) => {
-            Ok(Reply::Changed { number: removed.unwrap_or_default().get(), change })
+            Ok(Reply::Changed { number: removed.unwrap_or_default().unmarked().get(), change })
         }
         Err(refusal) => Err(not_changed(refusal)),
     }
@@ -146,7 +153,8 @@ pub(crate) fn await_status(log: &Handle, is_so: impl Fn(&Status) -> bool) -> boo
 
 fn transfer(to: Option<&NodeName>, log: &Handle) -> Result<Reply, Refusal> {
     let Status { members, role, .. } = status(log)?;
-    let to = to.map(|name| find(name, &members)).transpose()?;
+    let to =
+        to.map(|name| find_server(name, &members, "never leads: choose a server")).transpose()?;
     let leader = if to.is_some() && to == role.leader {
         Ok(to.unwrap_or_default())
     } else {
@@ -168,10 +176,7 @@ pub(crate) fn status(log: &Handle) -> Result<Status, Refusal> {
 }
 
 /// Sends a command to the log; `None` if the answer does not come in time.
-fn ask<T>(
-    log: &Handle,
-    command: impl FnOnce(crossbeam_channel::Sender<T>) -> Command,
-) -> Option<T> {
+fn ask<T>(log: &Handle, command: impl FnOnce(Sender<T>) -> Command) -> Option<T> {
     let (reply, answer) = bounded(1);
     log.send(command(reply)).ok()?;
     answer.recv_timeout(CHANGE).ok()
@@ -190,7 +195,11 @@ fn order(change: &MemberChange, members: &[MemberStatus]) -> Result<Change, Refu
         }
         MemberChange::Remove(id) => Change::Remove(find(id, members)?),
         MemberChange::Promote(id) => Change::Promote(find(id, members)?),
-        MemberChange::Demote(id) => Change::Demote(find(id, members)?),
+        MemberChange::Demote(id) => Change::Demote(find_server(
+            id,
+            members,
+            "has no use without its vote: remove it instead",
+        )?),
         MemberChange::Replace { old, id, address } => {
             let old = find(old, members)?;
             Change::Replace { old, name: text(id), address: address.to_string() }
@@ -212,8 +221,19 @@ fn find(name: &NodeName, members: &[MemberStatus]) -> Result<NodeId, Refusal> {
     })
 }
 
+/// The same for a request that a witness cannot follow. `why` says why not, and what to do.
+fn find_server(name: &NodeName, members: &[MemberStatus], why: &str) -> Result<NodeId, Refusal> {
+    let id = find(name, members)?;
+    if id.is_witness() {
+        let text = format!("{name} is the witness, which stores no files and {why}");
+        return Err(Refusal::new(Code::NotAVoter, text));
+    }
+    Ok(id)
+}
+
 pub(crate) fn name_of(id: NodeId, members: &[MemberStatus]) -> String {
-    let found = members.iter().find(|known| known.member.id == id);
+    let id = id.unmarked();
+    let found = members.iter().find(|known| known.member.id.unmarked() == id);
     found.map_or_else(|| format!("number {id}"), |known| known.member.name.clone())
 }
 
@@ -249,7 +269,10 @@ fn not_changed(refusal: ChangeRefusal) -> Refusal {
         ),
         ChangeRefusal::NoSuchMember(id) => (
             Code::NotFound,
-            format!("that host (number {id}) is no longer a member; `pickbox member list` lists the current ones"),
+            format!(
+                "that host (number {}) is no longer a member; `pickbox member list` lists the current ones",
+                id.unmarked()
+            ),
         ),
         ChangeRefusal::LastVoter => (
             Code::LastVoter,
@@ -345,7 +368,9 @@ fn not_transferred(failure: TransferFailure, to: Option<&str>) -> Refusal {
 /// A member as clients see it.
 pub(crate) fn member_report(known: &MemberStatus, log: &Status) -> MemberReport {
     let (own, leads_here) = (known.member.id == log.node, log.role.role == Role::Leader);
-    let heard = own || leads_here;
+    // A witness has no folder, and gets its entries late on purpose. Its figures would make it look behind.
+    let has_figures = !known.member.id.is_witness();
+    let heard = has_figures && (own || leads_here);
     let matched = if own { log.last } else { known.matched };
     MemberReport {
         node_id: known.member.name.clone(),
@@ -358,12 +383,12 @@ pub(crate) fn member_report(known: &MemberStatus, log: &Status) -> MemberReport 
             RaftRole::Staging { .. } => MemberRole::Staging,
         },
         replaces: match known.member.role {
-            RaftRole::Staging { replaces } => replaces.map(NodeId::get),
+            RaftRole::Staging { replaces } => replaces.map(|id| id.unmarked().get()),
             RaftRole::Voter | RaftRole::Learner => None,
         },
         connected: known.connected,
         leads: log.role.leader == Some(known.member.id),
-        matched: leads_here.then_some(matched.get()),
+        matched: (has_figures && leads_here).then_some(matched.get()),
         applied: heard.then_some(known.applied.get()),
         placed: heard.then_some(known.placed.get()),
     }
@@ -414,7 +439,8 @@ fn cloned(known: &MemberStatus) -> Option<Alarm> {
 fn came_back_empty(member: &Member, log: &Status) -> Option<Alarm> {
     let RaftRole::Staging { replaces: Some(former) } = member.role else { return None };
     let is_member = log.members.iter().any(|known| known.member.id == former);
-    (!is_member).then(|| {
+    // A witness that does not vote is a problem already.
+    (!is_member && !member.id.is_witness()).then(|| {
         let text = format!(
             "{} came back without its state (was number {former}, is {} now) and is catching up; it does \
              not vote until it has caught up",
@@ -425,20 +451,20 @@ Alarm { member: Some(member.name.clone()), ..Alarm::new(ProblemKind::Rejoining, 
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use pickbox_admin::members::PeerAddress;
     use pickbox_raft::api::{Counters, RoleChange};
     use pickbox_raft_core::ids::{ClusterId, Incarnation, Index, Term};
 
     use super::*;
 
-    fn member(number: u64, role: RaftRole) -> Member {
+    pub(crate) fn member(number: u64, role: RaftRole) -> Member {
         let (name, address) = (format!("node{number}"), format!("127.0.0.1:{}", 8000 + number));
         Member { id: NodeId::new(number), name, address, role, key: None }
     }
 
     /// Seen by number 1, which leads.
-    fn status_of(members: Vec<Member>) -> Status {
+    pub(crate) fn status_of(members: Vec<Member>) -> Status {
         let known = |member| MemberStatus {
             member,
             connected: true,

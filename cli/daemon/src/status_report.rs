@@ -30,8 +30,8 @@ use pickbox_types::status::BusyFile;
 use pickbox_watch::{Ask, Counts, HotPolicy};
 
 use crate::member_admin::{alarms, member_report, stalled};
-use crate::process_usage;
 use crate::state_guard::StateAlarm;
+use crate::{process_usage, redundancy};
 
 /// How long the log or the watcher may take to answer.
 const TELL: Duration = Duration::from_millis(500);
@@ -241,6 +241,8 @@ fn own_node_status(
 ) -> NodeStatus {
     // These are not among this node's own alarms: an offline member has one too, which the list of problems drops.
     let stalls = log.iter().flat_map(|log| &log.members).filter_map(stalled);
+    // Nor are these. They come first, since a long list is cut, and `OK` must not depend on that.
+    let of_witness = log.map(redundancy::alarms).unwrap_or_default();
     let parts = pending(store, watch);
     NodeStatus {
         version: VERSION.to_owned(),
@@ -257,7 +259,7 @@ fn own_node_status(
         },
         ..NodeStatus::of(store)
     }
-    .with_alarms(stalls.chain(alarms).collect())
+    .with_alarms(of_witness.into_iter().chain(stalls).chain(alarms).collect())
 }
 
 /// The store's report about the services, with what the watcher has not handed on.

@@ -90,6 +90,17 @@ function hostCard(status, node) {
   );
 }
 
+/** @param {Witness} witness */
+function witnessCard({ node_id: name, address, is_working: isWorking }) {
+  return make(
+    'li',
+    { class: 'card node' },
+    titleBar(make('h3', {}, name), isWorking ? badge('works', 'ok') : badge('does not work', 'bad')),
+    note('Witness: it votes, and stores no files'),
+    facts({ Role: 'witness', Address: address }, 'facts detail'),
+  );
+}
+
 /** @param {Status} status */
 function pauseButtons(status) {
   const { nodes, node_id: name } = status;
@@ -183,7 +194,7 @@ export function overviewView() {
       // A removed host reaches none of the others, which says nothing about them.
       hostsPart.hidden = hooks.hidden = status.is_removed;
       refill(buttons, snapshotButton(), ...pauseButtons(status));
-      refill(hosts, ...status.nodes.map((node) => hostCard(status, node)));
+      refill(hosts, ...status.nodes.map((node) => hostCard(status, node)), status.witness && witnessCard(status.witness));
       refill(writers, ...writersTable(status));
       refill(turns, ...turnsTable(status));
       refill(transfers, ...transfersTable(status));

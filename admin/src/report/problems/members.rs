@@ -22,9 +22,12 @@ pub(in crate::report) fn of_members(report: &StatusReport) -> Vec<Problem> {
         if let Some(vitals) = node.vitals.as_ref().filter(|_| node.reached != Reached::No) {
             // Several nodes may raise the same alarm about a third one, or about all.
             let known: Vec<_> = all.iter().map(Problem::id).collect();
-            all.extend(reported(name, vitals).into_iter().filter(|it| !known.contains(&it.id())));
+            let is_new =
+                |it: &Problem| !known.contains(&it.id()) && !report.is_judged_with_witness(it);
+            all.extend(reported(name, vitals).into_iter().filter(is_new));
         }
     }
+    all.extend(report.witness_problems());
     for stall in stalls(report) {
         if !all.iter().any(|it| it.node_id == stall.node_id && explains_stall(it.kind)) {
             // The member's own late work follows from the stall.
@@ -61,7 +64,11 @@ fn no_quorum(report: &StatusReport) -> Option<Problem> {
             .to_owned()
     } else if !report.reaches_majority() {
         let lost = voters().filter(|voter| !voter.connected);
-        let lost = lost.map(|voter| voter.node_id.as_str()).collect::<Vec<_>>().join(" and ");
+        let name = |voter: &MemberReport| {
+            let role = if voter.is_witness() { "the witness " } else { "" };
+            format!("{role}{}", voter.node_id)
+        };
+        let lost = lost.map(name).collect::<Vec<_>>().join(" and ");
         let advice = outage.as_ref().map(|_| outage_advice(&report.node_id)).unwrap_or_default();
         format!(
             "only {reached} of {all} hosts that vote can be reached and {needed} are needed, so no \
@@ -69,9 +76,11 @@ fn no_quorum(report: &StatusReport) -> Option<Problem> {
              later. Check that pickboxd is running and reachable on {lost}{advice}"
         )
     } else if report.leader_id.is_none() {
-        "there is no leader at the moment; an election usually takes a few seconds. If this \
-         lasts, check the daemons' logs"
-            .to_owned()
+        report.refused_vote_words().unwrap_or_else(|| {
+            "there is no leader at the moment; an election usually takes a few seconds. If this \
+             lasts, check the daemons' logs"
+                .to_owned()
+        })
     } else {
         return None;
     };

@@ -25,7 +25,7 @@ const BEHIND_MS: u64 = 10_000;
 
 /// All of them, still without their directory.
 pub(in crate::report) fn of_service(report: &StatusReport, status: &WriterStatus) -> Vec<Problem> {
-    let two_voters = report.two_voters_words().map(|_| {
+    let two_voters = report.two_voters_words().filter(|_| report.witness().is_none()).map(|_| {
         format!(
             "the service in {} stops if either host fails, because only two hosts vote: add a third host, which \
              need not run the service",

@@ -96,6 +96,15 @@ impl StatusReport {
             _ if problem.kind == Kind::HookFailed && problem.hook.is_none() => {
                 ("A hook failed", "See which on {host}", There("pickbox hook list"))
             }
+            _ if problem.id().is_one_copy() => (
+                "Only one copy is known to be current",
+                "Stop no host until both copies are current",
+                Manual,
+            ),
+            // It has no daemon, on which the usual commands could run.
+            _ if !problem.is_mirror && self.is_witness(&problem.node_id) => {
+                ("The witness does not work", "Check it on {host}, and stop no other host", Manual)
+            }
             _ if problem.kind == Kind::LongAcl && problem.directory.is_some() => (
                 "Service {service} has attributes that are not replicated",
                 "See which, then remove them or accept their loss",

@@ -195,6 +195,8 @@ impl MirrorService {
     fn hello(&self, mirror: &Mirror) -> Option<Hello> {
         let status = self.log_status()?;
         let members = status.members.into_iter().map(|known| known.member);
+        // A witness has no files to serve.
+        let members = members.filter(|member| !member.id.is_witness());
         let nodes =
             members.filter_map(|it| Some(NodeAddress { key: it.key?, address: it.address }));
         Some(Hello {

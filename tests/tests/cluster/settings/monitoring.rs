@@ -50,9 +50,12 @@ fn a_node_tells_how_it_is() {
     let hook = r#"HOOK SET {"name":"reload","path":"secret-plan","state":"idle","last_run_ms":1}"#;
     assert_eq!(cluster.ask(1, hook).unwrap(), "OK noted");
     let text = metrics(&cluster, 1);
-    // This cluster has no mirror and no service to label these with.
-    let has_no_label =
-        |name: &str| ["pickbox_mirror_", "pickbox_service_"].iter().any(|it| name.starts_with(it));
+    // This cluster has no mirror, service or witness to label these with.
+    let has_no_label = |name: &str| {
+        ["pickbox_mirror_", "pickbox_service_", "pickbox_witness_"]
+            .iter()
+            .any(|it| name.starts_with(it))
+    };
     for name in monitor::names().filter(|name| !has_no_label(name)) {
         assert!(text.contains(&format!("\n{name}")), "{name} is not told:\n{text}");
     }

@@ -1,0 +1,238 @@
+//! Whether two servers and a witness would survive the loss of a machine: the alarms that say otherwise, and the
+//! changes of the members that would cause such a loss.
+//!
+//! `pickbox_admin::witness` turns the alarms into problems.
+
+use std::time::Duration;
+
+use crossbeam_channel::Sender;
+use pickbox_admin::witness::{ONE_COPY, one_copy_alarm, unconfirmed_alarm, unreached_alarm};
+use pickbox_admin::{Code, Refusal};
+use pickbox_raft::Handle;
+use pickbox_raft::api::{Change, MemberStatus, Status};
+use pickbox_raft_core::Redundancy;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_support::clock;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::requests::{Answer, Freshness, PeerReport, Query, Request};
+
+use crate::member_admin::{name_of, status};
+use crate::status_report::tell;
+
+/// How long a server's departure waits for the second copy. An election or a change of the members hides it briefly.
+const PATIENCE: Duration = Duration::from_secs(3);
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
+
+/// The alarms for this server's vitals. There are none without a witness.
+pub(crate) fn alarms(log: &Status) -> Vec<Alarm> {
+    let Some(witness) = witness_of(log) else { return Vec::new() };
+    let name = &witness.member.name;
+    let of_witness = if witness.connected {
+        let text = "the witness is connected, but does not answer the leader, or has not stored the latest list of \
+                    hosts. If this lasts, check its disk and its log";
+        (log.redundancy == Some(Redundancy::WitnessBehind)).then(|| Alarm {
+            member: Some(name.clone()),
+            ..Alarm::new(ProblemKind::Unreachable, text)
+        })
+    } else {
+        Some(unreached_alarm(name, &witness.member.address, &name_of(log.node, &log.members)))
+    };
+    of_witness.into_iter().chain(one_copy(log)).collect()
+}
+
+fn witness_of(log: &Status) -> Option<&MemberStatus> {
+    log.members.iter().find(|known| known.member.id.is_witness())
+}
+
+fn voting_servers(log: &Status) -> impl Iterator<Item = &MemberStatus> {
+    log.members.iter().filter(|it| it.member.role.is_voter() && !it.member.id.is_witness())
+}
+
+/// The alarm that a second copy is missing, as far as this server can tell.
+fn one_copy(log: &Status) -> Option<Alarm> {
+    match log.redundancy {
+        Some(Redundancy::Full | Redundancy::WitnessBehind) => None,
+        Some(Redundancy::ServerBehind(server)) => Some(behind_alarm(log, server)),
+        Some(Redundancy::OneServer) => {
+            let text = format!(
+                "only {} has a current copy of the folder, because no second server votes, and the witness stores no \
+                 files. Add a server, promote one, or let a new one catch up; `pickbox member list` shows them",
+                name_of(log.node, &log.members)
+            );
+            Some(Alarm::new(ONE_COPY, text))
+        }
+        // A candidate may be the leader of this very term by the time that its vitals are read.
+        None => log.role.leader.is_none().then(unconfirmed_alarm),
+    }
+}
+
+/// The leader's alarm if it finds that the server `found` lacks something.
+fn behind_alarm(log: &Status, found: NodeId) -> Alarm {
+    // A leader that is alone and busy finds itself too, since its folder lags its log. It is still the one with the copy.
+    let progress = |it: &&MemberStatus| (it.connected, it.placed, it.member.id != found);
+    let Some(last) = voting_servers(log).min_by_key(progress) else { return unconfirmed_alarm() };
+    let others = voting_servers(log).filter(|it| it.member.id != last.member.id);
+    let holders: Vec<_> = others.map(|it| it.member.name.as_str()).collect();
+    let name = &last.member.name;
+    let (cause, advice) = if last.connected {
+        ("has not caught up", format!("If this lasts, see `pickbox status` on {name}"))
+    } else {
+        ("is offline", format!("Start {name}, or replace it"))
+    };
+    let text = match holders.as_slice() {
+        [holder] => format!(
+            "only {holder} has a current copy of the folder, because {name} {cause}. If {holder} fails now, Pickbox \
+             waits for it or for you. {advice}"
+        ),
+        _ => format!("{name} {cause}, so no other host may fail now. {advice}"),
+    };
+    Alarm { member: Some(name.clone()), ..Alarm::new(ONE_COPY, text) }
+}
+
+/// Refuses a change that takes the vote from the only server with a current copy. The log would accept it once the other
+/// server has the entries, although that may still lack their contents.
+pub(crate) fn check_departure(
+    change: &Change,
+    log: &Handle,
+    engine: &Sender<Request>,
+) -> Result<(), Refusal> {
+    let (Change::Remove(leaving) | Change::Demote(leaving) | Change::Replace { old: leaving, .. }) =
+        change
+    else {
+        return Ok(());
+    };
+    let end = clock::now() + PATIENCE;
+    loop {
+        match refusal(*leaving, &status(log)?, || reports(engine)) {
+            Some(_) if clock::now() < end => std::thread::sleep(LOOK_AGAIN),
+            refusal => return refusal.map_or(Ok(()), Err),
+        }
+    }
+}
+
+/// What the other servers say of themselves; nothing if they take too long.
+fn reports(engine: &Sender<Request>) -> Vec<PeerReport> {
+    let answer = tell(|sender| {
+        let reply = Box::new(move |answer| _ = sender.send(answer));
+        engine
+            .try_send(Request { query: Query::Cluster, freshness: Freshness::Local, reply })
+            .is_ok()
+    });
+    match answer {
+        Some(Answer::Cluster(_, others)) => others,
+        _ => Vec::new(),
+    }
+}
+
+/// Why a member must keep its vote for now, if so.
+fn refusal(
+    leaving: NodeId,
+    log: &Status,
+    reports: impl FnOnce() -> Vec<PeerReport>,
+) -> Option<Refusal> {
+    witness_of(log)?;
+    // Without a leader the log refuses the change, and so it does for the only server. Of three, two remain.
+    let leader = log.role.leader?;
+    let servers: Vec<_> = voting_servers(log).map(|it| it.member.id).collect();
+    if servers.len() != 2 || !servers.contains(&leaving) {
+        return None;
+    }
+    let alarm = if leader == log.node {
+        one_copy(log)?
+    } else {
+        let answer = reports().into_iter().find(|it| it.id == leader && !it.silent);
+        let vitals = answer.and_then(|it| it.vitals);
+        one_copy_alarm(log.role.term.get(), vitals.as_ref().map(|(_, vitals)| &**vitals))?
+    };
+    let name = name_of(leaving, &log.members);
+    let why = match alarm.member {
+        // The admin must be able to get rid of a server that is lost.
+        Some(behind) if behind == name => return None,
+        Some(behind) => {
+            format!("{name} has the only current copy of the folder, because {behind} is behind")
+        }
+        None => format!("{name} may have the only current copy of the folder"),
+    };
+    let text = format!(
+        "{why}, so nothing was changed. Try again when `pickbox status` no longer reports a single copy"
+    );
+    Some(Refusal::new(Code::TooFew, text))
+}
+
+#[cfg(test)]
+mod tests {
+    use pickbox_raft::api::Role;
+    use pickbox_raft_core::ids::Index;
+    use pickbox_raft_core::members::MemberRole;
+    use pickbox_types::node_status::NodeStatus;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::member_admin::tests::{member, status_of};
+
+    const ONE: NodeId = NodeId::new(1);
+    const TWO: NodeId = NodeId::new(2);
+
+    /// Two servers and the witness node3, seen by the leader node1.
+    fn leader(redundancy: Redundancy) -> Status {
+        let mut members = [1, 2, 3].map(|number| member(number, MemberRole::Voter));
+        members[2].id = members[2].id.as_witness();
+        Status { redundancy: Some(redundancy), ..status_of(members.into()) }
+    }
+
+    /// The same, seen by node2.
+    fn follower() -> Status {
+        let mut log = Status { node: TWO, redundancy: None, ..leader(Redundancy::Full) };
+        log.role.role = Role::Follower;
+        log
+    }
+
+    fn report_of(log: &Status) -> PeerReport {
+        let vitals = NodeStatus { term: log.role.term.get(), ..NodeStatus::default() };
+        let vitals = Some((0, Box::new(vitals.with_alarms(alarms(log)))));
+        PeerReport { id: log.node, silent: false, vitals, path_hash: 0 }
+    }
+
+    #[test]
+    fn only_full_redundancy_and_a_follower_in_touch_raise_no_alarm() {
+        let kinds = |log: &Status| alarms(log).iter().map(|it| it.kind).collect::<Vec<_>>();
+        assert_eq!(kinds(&leader(Redundancy::Full)), []);
+        assert_eq!(kinds(&leader(Redundancy::OneServer)), [ONE_COPY]);
+        assert_eq!(kinds(&leader(Redundancy::ServerBehind(TWO))), [ONE_COPY]);
+        assert_eq!(kinds(&leader(Redundancy::WitnessBehind)), [ProblemKind::Unreachable]);
+        let mut log = follower();
+        assert_eq!(kinds(&log), []);
+        log.role.leader = None;
+        log.members[2].connected = false;
+        assert_eq!(kinds(&log), [ProblemKind::Unreachable, ONE_COPY]);
+        log.members.pop();
+        assert_eq!(kinds(&log), [], "there is no witness");
+    }
+
+    #[test]
+    fn a_busy_leader_is_not_taken_for_the_server_that_is_behind() {
+        let mut log = leader(Redundancy::ServerBehind(ONE));
+        assert!(alarms(&log)[0].text.starts_with("only node2 has"));
+        log.members[1].placed = Index::new(1);
+        assert!(alarms(&log)[0].text.starts_with("only node1 has"));
+        log.members[1].placed = Index::new(9);
+        log.members[1].connected = false;
+        assert!(alarms(&log)[0].text.starts_with("only node1 has"));
+    }
+
+    proptest! {
+        #[test]
+        fn only_the_server_with_the_only_copy_must_stay_whichever_is_asked(
+            behind in prop::option::of(prop::sample::select(vec![ONE, TWO])),
+            leaving in prop::sample::select(vec![ONE, TWO, NodeId::new(3).as_witness()]),
+        ) {
+            let log = leader(behind.map_or(Redundancy::Full, Redundancy::ServerBehind));
+            let must_stay = !leaving.is_witness() && behind.is_some_and(|behind| behind != leaving);
+            prop_assert_eq!(refusal(leaving, &log, Vec::new).is_some(), must_stay);
+            let told = || vec![report_of(&log)];
+            prop_assert_eq!(refusal(leaving, &follower(), told).is_some(), must_stay);
+            prop_assert_eq!(refusal(leaving, &follower(), Vec::new).is_some(), !leaving.is_witness());
+        }
+    }
+}
