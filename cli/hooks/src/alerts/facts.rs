@@ -1,7 +1,7 @@
 //! Turns a view of the cluster into facts, and tells planned work from trouble.
 //!
 //! Work counts as planned only if the cluster has a record of it: a daemon that was told to stop, or a service that is
-//! being added.
+//! being added. A witness can record nothing, so its absence always counts as planned.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -122,7 +122,7 @@ fn awaits_takeover(status: &WriterStatus, view: &ClusterView) -> bool {
 }
 
 fn urgency(id: &ProblemId, report: &StatusReport, is_stopped: impl Fn(&str) -> bool) -> Urgency {
-    use ProblemKind::{DiskFull, NoQuorum, NoStandby, ServiceDown, Unreachable};
+    use ProblemKind::{DiskFull, Joining, NoQuorum, NoStandby, ServiceDown, Unreachable};
     let halts_host = |kind| matches!(kind, Unreachable | DiskFull);
     let follows_halt = !halts_host(id.kind)
         && report.reasons.iter().any(|it| halts_host(it.kind) && it.id().member == id.member);
@@ -134,6 +134,12 @@ fn urgency(id: &ProblemId, report: &StatusReport, is_stopped: impl Fn(&str) -> b
         // It needs a decision, whatever becomes of its host.
         _ if id.hold.is_some() => false,
         _ if follows_halt => return Urgency::Consequence,
+        Unreachable | Joining if id.member.as_deref().is_some_and(|it| report.is_witness(it)) => {
+            true
+        }
+        // The record of a stop ends with the server's start, and the catching up begins only then. A server that makes
+        // no progress has a problem of its own.
+        NoStandby if id.is_one_copy() => absent.is_empty() || is_absence_planned,
         Unreachable => id.member.as_deref().is_some_and(is_stopped),
         NoQuorum => is_absence_planned,
         // The admin has not added the service on a second host yet.
@@ -142,4 +148,47 @@ fn urgency(id: &ProblemId, report: &StatusReport, is_stopped: impl Fn(&str) -> b
         _ => false,
     };
     if is_planned { Urgency::Planned } else { Urgency::Trouble }
+}
+
+#[cfg(test)]
+mod tests {
+    use pickbox_admin::problems::Problem;
+    use pickbox_admin::status::MemberRole;
+    use pickbox_admin::witness::ONE_COPY;
+    use pickbox_raft_core::ids::NodeId;
+
+    use super::*;
+    use crate::alerts::tests::report;
+
+    /// The urgencies of these problems on web1, beside the server web2 and the witness web3.
+    fn urgencies(problems: &[Problem], web2: Reached, stopped: &str) -> Vec<Urgency> {
+        let mut report = report(problems.to_vec());
+        report.members[2].number = NodeId::new(3).as_witness().get();
+        report.nodes.push(NodeReport {
+            node_id: "web2".to_owned(),
+            reached: web2,
+            leads: false,
+            member: MemberRole::Voter,
+            behind: None,
+            heard_ms_ago: None,
+            vitals: None,
+        });
+        problems.iter().map(|it| urgency(&it.id(), &report, |node| node == stopped)).collect()
+    }
+
+    #[test]
+    fn one_copy_is_planned_during_a_reboot_and_after_it_but_not_after_a_crash() {
+        let one_copy = Problem::new(ONE_COPY, "web2", "");
+        let down = [Problem::new(ProblemKind::Unreachable, "web2", ""), one_copy.clone()];
+        assert_eq!(urgencies(&down, Reached::No, "web2"), [Urgency::Planned; 2]);
+        assert_eq!(urgencies(&[one_copy], Reached::Yes, ""), [Urgency::Planned]);
+        assert_eq!(urgencies(&down, Reached::No, ""), [Urgency::Trouble; 2]);
+    }
+
+    #[test]
+    fn the_absence_of_a_witness_is_planned_but_its_clone_is_not() {
+        let of = |kind| urgencies(&[Problem::new(kind, "web3", "")], Reached::Yes, "");
+        assert_eq!(of(ProblemKind::Unreachable), [Urgency::Planned]);
+        assert_eq!(of(ProblemKind::Cloned), [Urgency::Trouble]);
+    }
 }
