@@ -23,6 +23,7 @@ use pickbox_types::name::RelPath;
 use self::bystanders::Bystanders;
 use self::handover::Handover;
 use crate::shared::locked_command::exit_code;
+use crate::shared::witness::short_ttl_words;
 
 /// Run a command while holding a cluster-wide lock on a path. The command sees the last holder's changes in the
 /// folder, and its own changes are sent before the lock is released. If one of these two steps fails for the path,
@@ -70,6 +71,9 @@ pub(crate) fn run_locked(
         mention_service(shared, &session, word, &path);
     }
     let ttl = checked_ttl(arguments.ttl)?;
+    if let Some(words) = short_ttl_words(session.target(), ttl) {
+        say(format_args!("pickbox: warning: {words}."));
+    }
     let until = arguments.wait.and_then(|wait| clock::now().checked_add(Duration::from_secs(wait)));
     let Some(lock) = take_in_turn(&mut session.client()?, &path, ttl, until)? else {
         let text = format!(

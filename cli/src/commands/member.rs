@@ -23,7 +23,8 @@ const STANDSTILL: Duration = Duration::from_mins(1);
 const TELL: Duration = Duration::from_secs(1);
 
 /// List, add or remove the hosts of a cluster. A host that votes (`voter`) counts towards the majority that must
-/// store each change. A host that does not vote (`learner`) has all files and can change them too.
+/// store each change. A host that does not vote (`learner`) has all files and can change them too. A `witness`
+/// only votes: it has no files, and never leads.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "member")]
 pub(crate) struct MemberArguments {
@@ -176,7 +177,8 @@ pub(crate) fn run(arguments: &MemberArguments, shared: &SharedFlags) -> Result<E
         MemberAction::Remove(Remove { name }) => {
             refuse_last(&session, name)?;
             before_departure(&target, one_word(name)?, Departure::Removed)?;
-            change("REMOVE", &[name], None)
+            let words = without_witness_words(session.status()?, name);
+            change("REMOVE", &[name], None).inspect(|_| words.iter().for_each(say))
         }
         MemberAction::Replace(Replace { old, node_id, node_addr, wait }) => {
             before_departure(&target, one_word(old)?, Departure::Replaced)?;
@@ -204,7 +206,7 @@ pub(crate) fn run(arguments: &MemberArguments, shared: &SharedFlags) -> Result<E
 /// The log cannot record that no member is left, so the last one is retired by stopping it.
 fn refuse_last(session: &Session, name: &str) -> Result<(), CliError> {
     let status = session.status()?;
-    if status.node_id != name || !status.members.iter().map(|it| &it.node_id).eq([name]) {
+    if status.node_id != name || !status.servers().map(|it| &it.node_id).eq([name]) {
         return Ok(());
     }
     let folder = session.folder().map_or("FOLDER".to_owned(), shell_path);
@@ -213,6 +215,17 @@ fn refuse_last(session: &Session, name: &str) -> Result<(), CliError> {
          {folder} --undo` on {name}, or stop its daemon if you started that yourself. Its files stay"
     );
     Err(CliError::Refused { code: Code::LastVoter, text })
+}
+
+/// What the removal of this member means, if it is the witness.
+fn without_witness_words(status: &StatusReport, name: &str) -> Option<String> {
+    let servers = status.servers().filter(|it| it.role == MemberRole::Voter).count();
+    (status.is_witness(name) && servers == 2).then(|| {
+        format!(
+            "Warning: {name} was the witness. Both servers are now needed for a majority, so replication and all \
+             services stop if either one fails. To add a witness again, run `pickbox token create --witness`."
+        )
+    })
 }
 
 fn list(target: Target, output: Output) -> Result<Exit, CliError> {
@@ -237,7 +250,7 @@ fn member_table(members: &[MemberReport]) -> String {
     for member in members {
         rows.push(vec![
             member.node_id.clone(),
-            member.number.to_string(),
+            member.shown_number().to_string(),
             role_words(member, members),
             member.address.clone(),
             yes(member.connected),
@@ -252,10 +265,11 @@ fn member_table(members: &[MemberReport]) -> String {
 }
 
 fn role_words(member: &MemberReport, members: &[MemberReport]) -> String {
-    let Some(number) = member.replaces else { return member.role.to_string() };
-    match members.iter().find(|other| other.number == number) {
-        Some(other) => format!("{} for {}", member.role, other.node_id),
-        None => format!("{}, was {number}", member.role),
+    let role = member.role_words();
+    let Some(number) = member.replaces else { return role };
+    match members.iter().find(|other| other.shown_number() == number) {
+        Some(other) => format!("{role} for {}", other.node_id),
+        None => format!("{role}, was {number}"),
     }
 }
 

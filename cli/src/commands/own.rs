@@ -29,6 +29,7 @@ use pickbox_types::services::HostCondition;
 use pickbox_types::writers::WriterStatus;
 
 use crate::shared::locked_command::exit_code;
+use crate::shared::witness::short_ttl_words;
 
 /// The range of `--stop-timeout`, in seconds.
 const STOP_TIMEOUT_S: RangeInclusive<u64> = 1..=86_400;
@@ -191,6 +192,24 @@ fn refuse_overlap(writers: &[WriterStatus], path: &RelPath) -> Result<(), CliErr
     })
 }
 
+/// Fails if a new service would stop when another host fails.
+fn refuse_fragile(session: &Session, ttl: Duration) -> Result<(), CliError> {
+    let status = session.status()?;
+    if status.two_voters_words().is_some() && status.witness().is_none() {
+        return Err(CliError::Cluster(
+            "The command was not run, because the cluster has two voting hosts. Both are needed for a majority, so the \
+             service would stop when either host fails. Add a third host, which need not run the service, or a \
+             witness with `pickbox token create --witness`. Or choose the host by hand with `pickbox rule set \
+             /DIRECTORY writer=NODE`."
+                .to_owned(),
+        ));
+    }
+    match short_ttl_words(session.target(), ttl) {
+        Some(words) => Err(CliError::Usage(format!("The command was not run: {words}."))),
+        None => Ok(()),
+    }
+}
+
 /// Fails if the node would refuse the directory. A claim without a lock gets the node's checks, and changes nothing.
 fn try_claim(session: &Session, pattern: &Pattern) -> Result<(), CliError> {
     match ask_ok(session.target(), &rules::line(&RuleChange::Claim(pattern.clone(), Index::ZERO))) {
@@ -222,14 +241,10 @@ pub(crate) fn run_owned(
     let exists = status.writers.iter().any(|it| it.is_service && it.directory == path.to_string());
     if !exists {
         mention_service(shared, &session, &arguments.path, &path);
-    }
-    if status.two_voters_words().is_some() && !exists {
-        return Err(CliError::Cluster(
-            "The command was not run, because the cluster has two voting hosts. Both are needed for a majority, so the \
-             service would stop when either host fails. Add a third host, which need not run the service. Or choose \
-             the host by hand with `pickbox rule set /DIRECTORY writer=NODE`."
-                .to_owned(),
-        ));
+        refuse_fragile(&session, ttl)?;
+    } else if let Some(words) = short_ttl_words(session.target(), ttl) {
+        // The witness may have come later, and a refusal would keep the service down.
+        say(format_args!("pickbox: warning: {words}."));
     }
     if arguments.unit.is_some() && !exists {
         // The unit may still be a plain service, and the supervisor begins by stopping it.

@@ -141,8 +141,7 @@ fn check_node(
     conflicts: &[ConflictReport],
 ) -> Result<(), CliError> {
     let VersionChoice::Node(node) = choice else { return Ok(()) };
-    let mut members: Vec<_> =
-        session.status()?.members.iter().map(|it| it.node_id.as_str()).collect();
+    let mut members: Vec<_> = session.status()?.servers().map(|it| it.node_id.as_str()).collect();
     members.sort_unstable();
     let mut sides = conflicts.iter().flat_map(|it| it.winner.iter().chain([&it.loser]));
     if members.contains(&node.as_str()) || sides.any(|side| side.node_id == *node) {

@@ -217,7 +217,7 @@ fn check_names(session: &Session, arguments: &UndoArguments) -> Result<(), CliEr
         return Err(not_found(format!("the history has no changes of the job {job}")));
     }
     let Some(name) = &arguments.node else { return Ok(()) };
-    let names: Vec<&str> = session.status()?.members.iter().map(|it| it.node_id.as_str()).collect();
+    let names: Vec<&str> = session.status()?.servers().map(|it| it.node_id.as_str()).collect();
     if names.contains(&name.as_str()) {
         return Ok(());
     }

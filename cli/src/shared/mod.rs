@@ -14,3 +14,4 @@ pub(crate) mod pause_state;
 pub(crate) mod request_word;
 pub(crate) mod revert;
 pub(crate) mod waiting;
+pub(crate) mod witness;

@@ -196,6 +196,9 @@ impl Sight<'_> {
 
     /// Whether the writer could have reached a majority all the time since it fell silent. If not, as after a start of
     /// all hosts, its silence does not show that it has failed.
+    ///
+    /// A witness is not among the members here. It is often at another site, and outlasts a power cut of both servers.
+    /// If it counted, the server that boots first would give up the changes of the other.
     fn majority_went_on(&self, writer: &str) -> bool {
         let voters = || self.members.iter().filter(|it| it.is_voter);
         let stayed = |it: &&MemberReading| {
