@@ -23,6 +23,7 @@ tests:
       - {series: 'pickbox_problem{instance="a",cluster="c",kind="service-down",directory="wiki"}', values: '1x120'}
       - {series: 'pickbox_problem{instance="a",cluster="c",kind="service-failing",directory="blog"}', values: '1x120'}
       - {series: 'pickbox_problem{instance="a",cluster="c",kind="no-standby",directory="shop"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="no-standby"}', values: '1x120'}
       - {series: 'pickbox_problem{instance="a",cluster="c",kind="cut-pinned",directory="shop"}', values: '1x120'}
       - {series: 'pickbox_problem{instance="a",cluster="c",kind="cuts-failed",directory="shop"}', values: '1x120'}
       - {series: 'pickbox_ready', values: '0x120'}
@@ -53,6 +54,7 @@ tests:
           - {labels: '{alertname="PickboxNoLeader"}', value: 1}
           - {labels: '{alertname="PickboxNoStandby"}', value: 1}
           - {labels: '{alertname="PickboxNotReady"}', value: 1}
+          - {labels: '{alertname="PickboxOneCopy"}', value: 1}
           - {labels: '{alertname="PickboxServiceDown"}', value: 2}
           - {labels: '{alertname="PickboxRefusedConnections"}', value: 1}
           - {labels: '{alertname="PickboxSlowDisk"}', value: 1}
