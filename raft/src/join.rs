@@ -342,9 +342,14 @@ fn send_clone_notice(
 /// # Errors
 /// When the address is invalid, nothing answers there, or it is another node.
 pub fn survey(member: &Member, me: &Identity, keys: &KeyRing) -> Result<LogStatus, SurveyError> {
-    match ask_once(member, me, keys, Purpose::Survey)? {
-        JoinReply::Standing(log_status) => Ok(log_status),
-        _ => Err(SurveyError::Silent("unexpected answer".to_owned())),
+    check(&member.address)?;
+    match exchange(member, me, keys, Purpose::Survey) {
+        Ok(JoinReply::Standing(log_status)) => Ok(log_status),
+        Ok(_) => Err(SurveyError::Silent("unexpected answer".to_owned())),
+        Err(Failure::Passing(reason) | Failure::Refused(reason)) => {
+            Err(SurveyError::Silent(reason))
+        }
+        Err(Failure::Final(error)) => Err(error.into()),
     }
 }
 
@@ -355,31 +360,24 @@ pub fn survey(member: &Member, me: &Identity, keys: &KeyRing) -> Result<LogStatu
 /// # Errors
 /// When the witness cannot be asked, follows a leader, or cannot write to its disk.
 pub fn dismiss(witness: &Member, me: &Identity, keys: &KeyRing) -> Result<(), SurveyError> {
-    let reason = match ask_once(witness, me, keys, Purpose::Dismissal)? {
-        JoinReply::Dismissed => return Ok(()),
-        JoinReply::Standing(LogStatus { leader: Some(_), .. }) => {
+    check(&witness.address)?;
+    let reason = match exchange(witness, me, keys, Purpose::Dismissal) {
+        Ok(JoinReply::Dismissed) => return Ok(()),
+        Ok(JoinReply::Standing(LogStatus { leader: Some(_), .. })) => {
             "it follows a leader, so the majority is not lost"
         }
-        JoinReply::Standing(_) => "it does not count this host as a member",
-        _ => "it cannot write to its disk",
+        // It has proved its key, so it must not pass for one that is lost.
+        Ok(JoinReply::Standing(_)) | Err(Failure::Refused(_)) => {
+            "it does not count this host as a member"
+        }
+        Ok(_) => "it cannot write to its disk",
+        Err(Failure::Passing(reason)) => return Err(SurveyError::Silent(reason)),
+        Err(Failure::Final(error)) => return Err(error.into()),
     };
     Err(JoinError::Refused { address: witness.address.clone(), reason: reason.to_owned() }.into())
 }
 
 /// Makes one request of a stopped node, and returns the answer.
-fn ask_once(
-    member: &Member,
-    me: &Identity,
-    keys: &KeyRing,
-    purpose: Purpose,
-) -> Result<JoinReply, SurveyError> {
-    check(&member.address)?;
-    exchange(member, me, keys, purpose).map_err(|failure| match failure {
-        Failure::Passing(reason) | Failure::Refused(reason) => SurveyError::Silent(reason),
-        Failure::Final(error) => error.into(),
-    })
-}
-
 fn exchange(
     member: &Member,
     me: &Identity,

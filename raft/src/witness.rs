@@ -27,6 +27,10 @@ pub fn is_dismissed<D: Disk>(disk: &D) -> DiskResult<bool> {
 /// No entry is later than this list, so the log never replaces it. `None` if `by` is no server.
 pub(crate) fn after_dismissal(members: &Members, by: NodeId) -> Option<Vouched> {
     let survivor = members.get(by).filter(|member| !member.id.is_witness())?;
+    if members.peers().count() == 1 {
+        // A repetition. The other servers must still learn that they are out, not that they are unknown.
+        return Some(Vouched { at: Index::MAX, members: members.clone() });
+    }
     let others = members.peers().filter(|member| member.id != by);
     let departed = others
         .filter_map(|member| Some(Departed { id: member.id, key: member.key?, at: Index::ZERO }));

@@ -368,7 +368,8 @@ fn dismiss_witnesses(
             // A witness that answers is not lost, whatever the flag says.
             Err(SurveyError::Refused(JoinError::Refused { reason, .. })) => format!(
                 "The witness {name} refuses to leave the cluster: {reason}. Nothing was changed. Check whether the \
-                 other host runs, or was recovered already."
+                 other host runs, or was recovered already. If neither is so, stop the witness, delete its state \
+                 directory, and run this command with --witness-lost."
             ),
             Err(_) if arguments.witness_lost => {
                 output::say(format_args!(
@@ -397,7 +398,7 @@ fn found_anew(survivor: Survivor<RealDisk>) -> Result<Recreated, CliError> {
     let address = listed.map(|member| member.address.clone()).unwrap_or_default();
     let witness = members.peers().find(|member| member.id.is_witness());
     let of_witness = witness.map(|Member { name, .. }| {
-        format!(" The witness {name} needs a new token, from `pickbox token create --witness --node {name}`.")
+        format!(" The witness {name} needs a new token, from `pickbox token create --witness --node {name}` once this host runs.")
     });
     let disk = survivor.disk().clone();
     let founded = survivor.found_anew(&address).map_err(AnyError::from);

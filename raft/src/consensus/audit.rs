@@ -58,6 +58,7 @@ fn differences(before: &Members, after: &Members) -> Vec<String> {
 fn in_words(member: &Member) -> String {
     let key = member.key.map_or_else(|| "-".to_owned(), |key| key.to_string());
     let Member { id, name, address, role, .. } = member;
+    let id = id.unmarked();
     format!("id={id} name={name} address={address} role={role:?} key={key}")
 }
 
