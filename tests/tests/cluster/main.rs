@@ -42,3 +42,4 @@ mod sqlite;
 mod support;
 mod two_servers;
 mod upgrading;
+mod witness;
