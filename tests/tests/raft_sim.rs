@@ -8,7 +8,9 @@ mod tests {
     use std::time::Duration;
 
     use pickbox_support::clock::now;
-    use pickbox_tests::raft_sim::{Deed, Failure, Options, Report, Story, Tally, run};
+    use pickbox_tests::raft_sim::{
+        Deed, Failure, Options, Report, Story, Tally, WITNESS_SEEDS, run,
+    };
 
     /// Of the seeds, one in so many is run twice, unless `SIM_TWICE` says all.
     const TWICE_EVERY: u64 = 20;
@@ -121,6 +123,20 @@ mod tests {
                 assert!(!many || missing.is_empty(), "these never happened: {missing:?}");
             }
             Err(failure) => panic!("after {} seeds: {failure}", failure.seed - first + 1),
+        }
+    }
+
+    /// The same in worlds of two servers and a witness, which have judges of their own too.
+    #[test]
+    fn no_world_with_a_witness_breaks_a_promise() {
+        let first = WITNESS_SEEDS + number("SIM_FIRST", 1);
+        let seeds = number("SIM_SEEDS", 20);
+        let sum = try_seeds(first, seeds).unwrap_or_else(|failure| panic!("{failure}"));
+        sum.tell();
+        let many = seeds >= ALL_SEEDS && steps() >= ALL_STEPS;
+        let wanted: &[Deed] = if many { &Deed::BESIDE_WITNESS } else { &[] };
+        for deed in wanted {
+            assert!(sum.tally.of(*deed) > 0, "{deed:?} never happened");
         }
     }
 

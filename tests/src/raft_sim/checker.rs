@@ -13,6 +13,9 @@
 //! | what is committed is durable on a majority | [`Checker::on_commit`] |
 //! | what is committed stays so | `World::react` |
 //! | what is acknowledged took effect, once, at one place | [`Checker::on_effect`], [`Checker::on_acknowledged`] |
+//! | a witness gets no proposal, and no uncommitted entry that its leader's disk lacks | [`Checker::on_send`] |
+//! | a witness never campaigns | [`Checker::on_send`], [`Checker::on_leader`] |
+//! | a witness has the index and term of each entry | [`Checker::on_write`], [`Checker::on_apply`] |
 //! | reads see all that was committed before them, and nothing else | [`Checker::on_read`] |
 
 use std::collections::BTreeMap;
@@ -73,6 +76,11 @@ impl Checker {
         u64::try_from(self.leaders.len()).unwrap_or(u64::MAX)
     }
 
+    /// The leader of the newest term that had one.
+    pub(crate) fn last_leader(&self) -> Option<NodeId> {
+        self.leaders.values().next_back().copied()
+    }
+
     fn applied(&self, index: Index) -> Option<Applied> {
         let place = usize::try_from(index.get().checked_sub(1)?).ok()?;
         self.applied.get(place).copied()
@@ -81,6 +89,9 @@ impl Checker {
     /// A node became leader.
     pub(crate) fn on_leader(&mut self, core: &Core) -> Check {
         let (id, term) = (core.id(), core.term());
+        if id.is_witness() {
+            return Err(format!("the witness {id} leads term {term}"));
+        }
         let first = *self.leaders.entry(term).or_insert(id);
         if first != id {
             return Err(format!("{first} and {id} both lead term {term}"));
@@ -114,7 +125,11 @@ impl Checker {
                 LogOp::Append(entries) => {
                     for entry in entries {
                         self.check_change(core, entry)?;
-                        self.check_entry(entry, last)?;
+                        if core.id().is_witness() && entry.content == Content::Noop {
+                            self.check_blank(entry, last)?;
+                        } else {
+                            self.check_entry(entry, last)?;
+                        }
                         last = entry.position();
                     }
                 }
@@ -180,6 +195,20 @@ impl Checker {
         }
     }
 
+    /// A blank entry stands for one that a leader wrote after the same predecessor, and that names no members.
+    fn check_blank(&self, entry: &Entry, previous: LogPosition) -> Check {
+        let key = (entry.index, entry.term);
+        let follows = self.written.get(&key).is_some_and(|(_, term)| *term == previous.term);
+        if follows && !self.members.contains_key(&key) {
+            Ok(())
+        } else {
+            Err(format!(
+                "the blank entry {} of term {} stands for no proposal",
+                entry.index, entry.term
+            ))
+        }
+    }
+
     fn check_entry(&mut self, entry: &Entry, previous: LogPosition) -> Check {
         let key = (entry.index, entry.term);
         if let Content::Members(members) = &entry.content {
@@ -201,6 +230,17 @@ impl Checker {
             return Err(format!("{from} speaks in term {term}, of which its disk knows nothing"));
         }
         match body {
+            Body::Vote { .. } if from.is_witness() => {
+                return Err(format!("the witness {from} campaigns"));
+            }
+            Body::Propose(_) if to.is_witness() => {
+                return Err(format!("{from} forwards a proposal to the witness"));
+            }
+            Body::Append { commit, entries, .. } if to.is_witness() => {
+                return entries
+                    .iter()
+                    .try_for_each(|entry| Self::check_for_witness(disk, entry, *commit));
+            }
             Body::VoteReply {
                 ballot: Ballot::Real | Ballot::Handover,
                 verdict: Verdict::Granted,
@@ -220,6 +260,20 @@ impl Checker {
                 return Err(format!("{from} acknowledges {}, which its disk lacks", at.index));
             }
             _ => {}
+        }
+        Ok(())
+    }
+
+    fn check_for_witness(disk: &Shadow, entry: &Entry, commit: Index) -> Check {
+        if matches!(entry.content, Content::Proposal(_)) {
+            return Err(format!("the proposal in entry {} is sent to the witness", entry.index));
+        }
+        // Beside a third server, an entry can be committed before the leader's disk has it.
+        if entry.index > commit && !disk.holds(entry.position()) {
+            return Err(format!(
+                "the witness is sent {}, which its leader's disk lacks",
+                entry.index
+            ));
         }
         Ok(())
     }
@@ -283,6 +337,11 @@ impl Checker {
             return Err(format!("{id} applies {}, which nobody committed", entry.index));
         }
         match self.applied(entry.index) {
+            Some(first) if first.term != entry.term => {
+                return Err(format!("{id} applies entry {} of another term", entry.index));
+            }
+            // Its entries are blank, and it has no state.
+            _ if id.is_witness() => {}
             None => self.applied.push(applied),
             Some(first) if first.fingerprint != applied.fingerprint => {
                 return Err(format!("{id} applies another entry {} than others", entry.index));

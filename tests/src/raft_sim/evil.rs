@@ -105,7 +105,7 @@ impl World {
     }
 
     /// A node ends, and starts again some time later.
-    fn end(&mut self, id: NodeId, keep: Keep) {
+    pub(super) fn end(&mut self, id: NodeId, keep: Keep) {
         let rest = if self.random.per_mille(100) { 8_000_000 } else { 1_500_000 };
         let after = self.random.between(1_000, rest);
         let now = self.now;
@@ -159,6 +159,7 @@ impl World {
         let recent = |node: &&Node| node.counts(self.now);
         self.wish.is_none()
             && self.is_sound(victim)
+            && self.has_other_copy(victim)
             && self.nodes.values().filter(recent).map(Node::members).all(spares)
     }
 }

@@ -85,10 +85,32 @@ pub enum Deed {
     Read,
     /// Proposals as large as several others together.
     Large,
+    /// A machine loses its power right after a step.
+    PowerCut,
+    /// A server is catching up, and it or the leader loses its power.
+    BrokenReturn,
+    /// The leader reports redundancy, and one machine goes away.
+    Loss,
+    /// The leader reports redundancy, and one link is cut in one direction.
+    OneLink,
+    /// The leader reports redundancy, and one machine answers but syncs nothing.
+    NoSync,
+    /// The leader loses its power, and starts again without the other server.
+    LoneRestart,
+    /// Both servers keep up, and the witness rests.
+    Steady,
+    /// The leader's log was compacted beyond the witness, which gets a position.
+    Position,
+    /// A token for a witness is made.
+    Invite,
+    /// A witness joins.
+    Admit,
+    /// A witness that lost what it had joins again.
+    Readmit,
 }
 
 impl Deed {
-    /// All of them.
+    /// All that any world may have.
     pub const ALL: [Self; 38] = [
         Self::Drop,
         Self::Duplicate,
@@ -128,6 +150,21 @@ impl Deed {
         Self::Install,
         Self::Read,
         Self::Large,
+    ];
+
+    /// All that only a world with a witness has.
+    pub const BESIDE_WITNESS: [Self; 11] = [
+        Self::PowerCut,
+        Self::BrokenReturn,
+        Self::Loss,
+        Self::OneLink,
+        Self::NoSync,
+        Self::LoneRestart,
+        Self::Steady,
+        Self::Position,
+        Self::Invite,
+        Self::Admit,
+        Self::Readmit,
     ];
 
     /// What the evil hand does by itself. The rest happens to messages, comes with a death, or is
@@ -187,7 +224,9 @@ impl Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let parts = Deed::ALL.map(|deed| format!("{deed:?} {}", self.of(deed)));
+        let rare = Deed::BESIDE_WITNESS.into_iter().filter(|deed| self.of(*deed) > 0);
+        let deeds = Deed::ALL.into_iter().chain(rare);
+        let parts: Vec<String> = deeds.map(|deed| format!("{deed:?} {}", self.of(deed))).collect();
         f.write_str(&parts.join(", "))
     }
 }
@@ -271,6 +310,13 @@ impl Faults {
         if random.per_mille(200) {
             self.on.insert(Deed::BluntVote);
         }
+        self
+    }
+
+    /// Half of the worlds with a witness have each of its own faults.
+    pub(crate) fn beside_witness(mut self, random: &mut Random) -> Self {
+        let deeds = [Deed::PowerCut, Deed::BrokenReturn];
+        self.on.extend(deeds.into_iter().filter(|_| random.per_mille(500)));
         self
     }
 

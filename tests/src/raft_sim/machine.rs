@@ -79,6 +79,11 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
+    /// That of a witness, which has only a position.
+    pub(crate) fn blank(at: LogPosition) -> Self {
+        Self { at, ..Self::default() }
+    }
+
     /// Applies the next entry. Says whether it was a proposal that took effect.
     ///
     /// # Errors

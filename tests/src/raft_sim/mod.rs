@@ -13,6 +13,8 @@
 //! done by `evil`; what people do is in `people` and `wishes`. After the given number of steps all faults stop.
 //! Then something new must be accepted within twenty election timeouts, and the cluster must come
 //! to rest with every change applied once everywhere.
+//!
+//! The seeds above [`WITNESS_SEEDS`] begin with two servers and a witness: see `witness`.
 
 mod checker;
 mod clock;
@@ -25,6 +27,7 @@ mod people;
 mod random;
 mod shadow;
 mod wishes;
+mod witness;
 mod world;
 
 use std::fmt;
@@ -32,6 +35,9 @@ use std::fmt;
 pub use faults::{Deed, Tally};
 pub(crate) use machine::fold;
 pub(crate) use random::Random;
+
+/// Each seed above this one draws a world with a witness, and no other does.
+pub const WITNESS_SEEDS: u64 = 1_000_000_000_000;
 
 /// What a run is told.
 #[derive(Clone, Copy, Debug)]

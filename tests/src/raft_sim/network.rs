@@ -105,6 +105,11 @@ impl Network {
         }
     }
 
+    /// Cuts one link in one direction.
+    pub(crate) fn cut_one(&mut self, from: NodeId, to: NodeId) {
+        self.cut.insert((from, to));
+    }
+
     pub(crate) fn is_cut(&self) -> bool {
         !self.cut.is_empty()
     }

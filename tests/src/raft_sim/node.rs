@@ -267,7 +267,11 @@ impl Node {
             Err(error) => return Err(damaged(&error)),
         };
         let config = Config { limits: LIMITS, pre_vote, ..Config::new(self.id, seed) };
-        let machine = self.checkpoint.clone();
+        let machine = if self.id.is_witness() {
+            Machine::blank(restored.base())
+        } else {
+            self.checkpoint.clone()
+        };
         let time = Time::from_micros(self.clock.read(now));
         let core = Core::new(config, restored, machine.at.index, time);
         if !self.find_on_disk(&core)? {

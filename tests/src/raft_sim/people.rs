@@ -28,7 +28,7 @@ impl World {
         }
         let (dice, lot) = (self.random.between(0, 19), self.random.pick(&ids));
         match dice {
-            0..=5 if self.faults.allows(Deed::Read) => self.begin_read(id),
+            0..=5 if self.faults.allows(Deed::Read) && !id.is_witness() => self.begin_read(id),
             6..=10 if self.faults.allows(Deed::Compact) => self.checkpoint(id),
             11..=12 if self.faults.allows(Deed::Transfer) => {
                 self.tell(|| format!("{id} is asked to hand over to {lot:?}"));
@@ -36,6 +36,7 @@ impl World {
                 let to = lot.filter(|_| dice == 11);
                 self.react(id, Event::Transfer(to))
             }
+            13..=19 if self.trial.is_some() => Ok(()),
             13..=18 if self.wish.is_some() => self.ask_again(),
             13..=18 => self.wish_for_change(),
             19 => {
@@ -52,7 +53,7 @@ impl World {
         let bytes = self.random.between(0, if is_large { LARGE_BYTES } else { SMALL_BYTES });
         let again = self.random.between(150_000, 400_000);
         let (run, quiet, now) = (self.run_of(id), self.quiet, self.now);
-        let Some(up) = self.up(id) else { return Ok(()) };
+        let Some(up) = self.up(id).filter(|_| !id.is_witness()) else { return Ok(()) };
         // In the end everybody has one last word.
         if quiet && up.client.outstanding.is_none() && std::mem::replace(&mut up.client.done, true)
         {
@@ -106,7 +107,12 @@ impl World {
             up.machine = machine;
             up.applying.clear();
         }
-        self.react(id, Event::StateInstalled { at, members })
+        self.react(id, Event::StateInstalled { at, members })?;
+        // Only a cluster with a witness decides by what is placed.
+        if self.has_witness {
+            self.react(id, Event::Applied { applied: at.index, placed: at.index })?;
+        }
+        Ok(())
     }
 
     fn begin_read(&mut self, id: NodeId) -> Result<(), String> {

@@ -28,6 +28,12 @@ impl World {
     pub(super) fn wish_for_change(&mut self) -> Result<(), String> {
         let Some(leader) = self.newest_leader() else { return Ok(()) };
         let members = self.members_of(leader);
+        if self.has_witness && self.random.per_mille(850) {
+            let wish = self.wish_beside_witness(leader, &members);
+            self.tell(|| format!("--- people wish for {wish:?}"));
+            self.wish = wish.map(|(deed, change)| Wish { deed, change, request: ChangeId(0) });
+            return self.ask_again();
+        }
         let deeds = [
             Deed::Join,
             Deed::Rejoin,
@@ -47,7 +53,7 @@ impl World {
         self.ask_again()
     }
 
-    fn think_of(&mut self, deed: Deed, members: &Members) -> Option<Change> {
+    pub(super) fn think_of(&mut self, deed: Deed, members: &Members) -> Option<Change> {
         let is_lost = |member: &&Member| !self.is_sound(member.id);
         let lost: Vec<NodeId> = members.members.iter().filter(is_lost).map(|m| m.id).collect();
         let sound: Vec<NodeId> =

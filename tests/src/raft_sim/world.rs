@@ -20,10 +20,11 @@ use super::network::Network;
 use super::node::{Health, Job, Node, Running, Started, Turn};
 use super::random::Random;
 use super::wishes::{Wish, key_of};
-use super::{Failure, Options, Report, Story};
+use super::witness::{Trial, WITNESS_NAME};
+use super::{Failure, Options, Report, Story, WITNESS_SEEDS};
 
 /// How long it may take until something new is accepted: twenty election timeouts.
-const ACCEPT_US: u64 = 20 * 500_000;
+pub(super) const ACCEPT_US: u64 = 20 * 500_000;
 /// How long the cluster may take to come to rest, in its own time.
 const REST_US: u64 = 60_000_000;
 /// Steps of a run without faults that is not at rest by then: something loops.
@@ -93,6 +94,11 @@ pub(crate) struct World {
     pub(super) quiet: bool,
     /// Some nodes vote without asking, as long as the world lasts.
     has_blunt_votes: bool,
+    /// It begins with two servers and a witness, and people return to that.
+    pub(super) has_witness: bool,
+    pub(super) trial: Option<Trial>,
+    /// No trial begins before this.
+    pub(super) next_trial: u64,
     /// When all faults ended, and when something proposed after that took effect.
     quiet_at: u64,
     accepted_at: Option<u64>,
@@ -105,11 +111,20 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(options: Options) -> Self {
         let mut random = Random::new(options.seed);
-        // By a chance of its own: worlds without it stay what they are.
-        let faults = Faults::draw(&mut random).with_blunt_votes(&mut Random::new(!options.seed));
+        let has_witness = options.seed > WITNESS_SEEDS;
+        let faults = Faults::draw(&mut random);
+        let faults = if has_witness {
+            faults.beside_witness(&mut random)
+        } else {
+            // By a chance of its own: worlds without it stay what they are.
+            faults.with_blunt_votes(&mut Random::new(!options.seed))
+        };
         let has_blunt_votes = faults.allows(Deed::BluntVote);
         let size = random.pick(&[1, 2, 3, 3, 3, 4, 5]).unwrap_or(3);
-        let think_us = random.pick(&[2_000, 50_000, 200_000]).unwrap_or(50_000);
+        let size = if has_witness { 3 } else { size };
+        // A leader waits for a second before it leaves a server out, so the steps must last for several.
+        let shortest_us = if has_witness { 20_000 } else { 2_000 };
+        let think_us = random.pick(&[shortest_us, 50_000, 200_000]).unwrap_or(50_000);
         Self {
             options,
             random,
@@ -121,10 +136,17 @@ impl World {
             planned: 0,
             now: 1_000_000,
             think_us,
-            first_members: first_members(size),
+            first_members: if has_witness {
+                two_servers_and_witness()
+            } else {
+                first_members(size)
+            },
             wish: None,
             quiet: false,
             has_blunt_votes,
+            has_witness,
+            trial: None,
+            next_trial: 0,
             quiet_at: 0,
             accepted_at: None,
             next_name: size + 1,
@@ -161,7 +183,7 @@ impl World {
         }
         self.plan(1_000, Plan::Evil);
         self.plan(1_000, Plan::Daily);
-        while self.report.steps < self.options.steps {
+        while self.report.steps < self.options.steps || self.trial.is_some() {
             self.step()?;
         }
         self.calm_down()?;
@@ -177,6 +199,11 @@ impl World {
         self.quiet = true;
         self.quiet_at = self.now;
         self.faults = Faults::none();
+        self.heal()
+    }
+
+    /// Mends all links, clocks and disks, and starts the nodes that are down.
+    pub(super) fn heal(&mut self) -> Result<(), String> {
         self.network.heal();
         let ids: Vec<NodeId> = self.nodes.keys().copied().collect();
         for id in ids {
@@ -235,11 +262,13 @@ impl World {
         let (last, members) = (up.core.last().index, up.core.members());
         // Who was listed and never came, or came and was lost, stays what it is.
         let there = || members.members.iter().filter(|member| self.is_sound(member.id));
+        let servers = there().filter(|member| !member.id.is_witness());
         let is_staging = |m: &Member| matches!(m.role, MemberRole::Staging { .. });
         self.wish.is_none()
             && !members.is_joint()
             && !there().any(is_staging)
-            && there().filter_map(|member| self.nodes.get(&member.id)).all(|node| {
+            && self.is_witness_at_rest(&up.core)
+            && servers.filter_map(|member| self.nodes.get(&member.id)).all(|node| {
                 node.up.as_ref().is_some_and(|up| {
                     up.client.outstanding.is_none()
                         && up.core.commit() == last
@@ -248,7 +277,7 @@ impl World {
             })
     }
 
-    fn unrest(&self) -> String {
+    pub(super) fn unrest(&self) -> String {
         let there = self.nodes.values().filter(|node| node.health != Health::Retired);
         let lines = there.map(|node| match &node.up {
             None => format!("{} is down and {:?}", node.id, node.health),
@@ -274,7 +303,8 @@ impl World {
     fn check_end(&mut self) -> Result<(), String> {
         let members =
             self.newest_leader().map(|leader| self.members_of(leader)).unwrap_or_default();
-        let nodes = self.nodes.values().filter(|node| members.get(node.id).is_some());
+        let nodes =
+            self.nodes.values().filter(|node| members.servers().any(|server| server.id == node.id));
         let mut states = nodes.filter_map(|node| node.up.as_ref());
         let Some(first) = states.next().map(|up| &up.machine) else { return Ok(()) };
         self.report.accepted = first.accepted;
@@ -339,7 +369,8 @@ impl World {
             return Ok(());
         }
         self.report.hash = fold(self.report.hash, id.get());
-        self.carry_on(id, planned.plan)
+        self.carry_on(id, planned.plan)?;
+        if self.has_witness { self.follow_witness(id) } else { Ok(()) }
     }
 
     /// Whether the receiver lets the sender in. The transport refuses whom it knows to be removed;
@@ -374,6 +405,7 @@ impl World {
             Plan::Apply(..) => self.apply(id),
             Plan::Client(..) if self.client_due(id) != self.now => Ok(()),
             Plan::Client(..) => self.propose(id),
+            Plan::Fetch(..) if id.is_witness() => self.take_position(id),
             Plan::Fetch(..) => self.fetch(id),
             Plan::Start(_) | Plan::Space(_) | Plan::Evil | Plan::Daily => Ok(()),
         }
@@ -582,7 +614,8 @@ impl World {
         let seed = self.random.next();
         let now = self.now;
         let is_over = |node: &Node| matches!(node.health, Health::Lost | Health::Retired);
-        let is_down = |node: &&mut Node| node.up.is_none() && !is_over(node);
+        let is_gone = self.trial.as_ref().is_some_and(|trial| trial.gone == Some(id));
+        let is_down = |node: &&mut Node| node.up.is_none() && !is_over(node) && !is_gone;
         let Some(node) = self.nodes.get_mut(&id).filter(is_down) else { return Ok(()) };
         let blunt = self.has_blunt_votes && id.get().is_multiple_of(2);
         let pre_vote = if blunt { PreVote::Off } else { PreVote::On };
@@ -655,6 +688,16 @@ fn in_words(message: &Message) -> String {
         other => format!("{other:?}"),
     };
     format!("{from}->{to} t{term} {body}")
+}
+
+fn two_servers_and_witness() -> Members {
+    let mut members = first_members(3);
+    if let Some(third) = members.members.last_mut() {
+        third.id = third.id.as_witness();
+        WITNESS_NAME.clone_into(&mut third.name);
+        third.key = Some(key_of(WITNESS_NAME));
+    }
+    members
 }
 
 /// The members that a cluster of this size begins with.
