@@ -5,25 +5,39 @@
 //! disk syncs when it likes; a crash takes away what it had not. Time is one microsecond long: a
 //! timeout may fire at any moment, and a lease may have run out before a vote arrives, or not.
 //!
+//! In some worlds the third node is a witness. There a leader also sends heartbeats, loses a connection, or waits.
+//! From each state, each machine in turn is taken away, and the others go on without further faults.
+//!
 //! Two states are the same when [`Core::digest`] and what is written down here agree. `make model
 //! STATES=5000000` looks at so many; a plain test run at a few.
 
 #[cfg(test)]
 mod tests {
+    use std::cell::RefCell;
+    use std::collections::HashMap;
     use std::hash::{DefaultHasher, Hash, Hasher};
     use std::sync::Arc;
     use std::time::Duration;
 
-    use pickbox_raft_core::event::{Change, ChangeId, LogOp, RoleName};
+    use pickbox_raft_core::event::{Change, ChangeId, Fatal, LogOp, RoleName};
     use pickbox_raft_core::ids::{Incarnation, Index, IoSeq, LogPosition, NodeId, Serial, Term};
     use pickbox_raft_core::log::{Content, Entry, HardState, Payload, Proposal};
     use pickbox_raft_core::members::{Member, MemberRole, Members};
     use pickbox_raft_core::message::{Ballot, Body, Message};
     use pickbox_raft_core::time::Time;
-    use pickbox_raft_core::{Config, Core, Event, Output, PreVote, Restored};
+    use pickbox_raft_core::{Config, Core, Event, Output, PreVote, Redundancy, Restored};
     use stateright::{Checker, HasDiscoveries, Model, Property};
 
     const NODES: usize = 3;
+    /// The place of the witness among the nodes, if there is one.
+    const WITNESS: usize = 2;
+    /// How long a leader waits for a server, and between two batches for its witness.
+    const PATIENCE_US: u64 = 2;
+    const BATCH_US: u64 = 120;
+    /// Each server gets three turns to be elected and to commit. One may only teach it the newest term.
+    const TURNS: usize = 6;
+    /// So many exchanges of messages end any turn.
+    const EXCHANGES_MAX: usize = 100;
 
     /// How far the world goes.
     #[derive(Clone, Copy, Debug)]
@@ -37,6 +51,38 @@ mod tests {
         pre_vote: PreVote,
         disk: Disk,
         start: Start,
+        third: Third,
+        /// How often a leader may lose a connection, or wait.
+        mishaps: u8,
+        image: Image,
+    }
+
+    /// What the third node is.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    enum Third {
+        Server,
+        Witness,
+    }
+
+    /// Whether the witness may be restored, once, from an image that has only the first entry.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    enum Image {
+        Never,
+        /// Yes, and it first hears a leader to which it has confirmed more.
+        BesideLeader,
+        /// Yes, at any time.
+        Unnoticed,
+    }
+
+    /// What comes of a state if nothing more goes wrong.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    enum Outcome {
+        /// A leader commits something new.
+        Commits,
+        /// No leader does.
+        Waits,
+        /// A promise of Raft is broken.
+        Breaks,
     }
 
     /// When what is written is durable.
@@ -53,8 +99,14 @@ mod tests {
     enum Start {
         /// Nobody has done anything.
         Fresh,
+        /// Node 1 has just been elected, and no other node has its first entry.
+        Elected,
         /// Node 1 leads, its first entry is committed everywhere, and nothing is on its way.
         Led,
+        /// As `Led`. Then node 1 has lost its connection to node 2, and has appended a proposal.
+        Alone,
+        /// As `Led`. Then node 1 has appended the last list of its change of members, and a proposal.
+        Changing,
     }
 
     /// What is wrong.
@@ -70,6 +122,10 @@ mod tests {
         Committed,
         /// A node stops, or its invariants do not hold.
         Broken,
+        /// A proposal is sent to the witness.
+        Disclosed,
+        /// The witness campaigns.
+        Campaign,
     }
 
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -82,6 +138,19 @@ mod tests {
         Crash(usize),
         Propose(usize),
         Remove(usize),
+        /// A leader's heartbeat reaches this peer, and the answer comes back.
+        Beat {
+            leader: usize,
+            peer: usize,
+        },
+        /// A leader's connection to the other server breaks.
+        Disconnect(usize),
+        /// A leader hears nothing until its patience ends.
+        Wait(usize),
+        /// A leader's next batch for the witness is due.
+        Batch(usize),
+        /// The witness starts from its old image, while this node leads.
+        Restore(usize),
     }
 
     /// One node: its core, its disk, and what is on its way there.
@@ -116,6 +185,8 @@ mod tests {
         crashes: u8,
         proposals: u8,
         removes: bool,
+        mishaps: u8,
+        is_restored: bool,
         wrong: Option<Wrong>,
     }
 
@@ -129,6 +200,7 @@ mod tests {
             }
             (&self.leaders, &self.committed, self.changed).hash(hasher);
             (self.crashes, self.proposals, self.removes, self.wrong).hash(hasher);
+            (self.mishaps, self.is_restored).hash(hasher);
         }
     }
 
@@ -143,26 +215,40 @@ mod tests {
         }
     }
 
-    fn members() -> Members {
-        let member = |id| Member {
-            id: NodeId::new(id),
-            name: format!("node{id}"),
-            address: format!("host:{id}"),
+    fn id_of(node: usize, third: Third) -> NodeId {
+        let id = NodeId::new(u64::try_from(node).unwrap() + 1);
+        if node == WITNESS && third == Third::Witness { id.as_witness() } else { id }
+    }
+
+    fn node_of(id: NodeId) -> usize {
+        usize::try_from(id.unmarked().get()).unwrap() - 1
+    }
+
+    fn members(third: Third) -> Members {
+        let member = |node| Member {
+            id: id_of(node, third),
+            name: format!("node{}", node + 1),
+            address: format!("host:{}", node + 1),
             role: MemberRole::Voter,
             key: None,
         };
-        let members = (1..=3).map(member).collect();
+        let members = (0..NODES).map(member).collect();
         Members { members, next_id: NodeId::new(4), ..Members::default() }
     }
 
-    /// A microsecond of patience leaves nothing to draw; no heartbeats, no disk too slow.
-    fn config(node: usize, pre_vote: PreVote) -> Config {
+    /// A microsecond of patience leaves nothing to draw; no disk is too slow. Heartbeats are never due, or
+    /// beside a witness always, so that they take no time.
+    fn config(node: usize, bounds: &Bounds) -> Config {
+        let heartbeat_interval = match bounds.third {
+            Third::Server => Duration::from_hours(1),
+            Third::Witness => Duration::ZERO,
+        };
         Config {
-            pre_vote,
+            pre_vote: bounds.pre_vote,
             election_timeout: Duration::from_micros(1),
-            heartbeat_interval: Duration::from_hours(1),
+            heartbeat_interval,
             disk_stall_timeout: Duration::from_hours(1_000),
-            ..Config::new(NodeId::new(u64::try_from(node).unwrap() + 1), 1)
+            ..Config::new(id_of(node, bounds.third), 1)
         }
     }
 
@@ -179,18 +265,17 @@ mod tests {
     impl Host {
         fn start(
             node: usize,
-            pre_vote: PreVote,
+            bounds: &Bounds,
             hard_state: HardState,
             entries: Vec<Arc<Entry>>,
         ) -> Self {
             let mut restored = Restored::default();
-            let first = LogOp::Reset { at: LogPosition::default(), members: members() };
+            let first = LogOp::Reset { at: LogPosition::default(), members: members(bounds.third) };
             let found = [first, LogOp::HardState(hard_state), LogOp::Append(entries.clone())];
             for op in &found {
                 restored.replay(op).expect("a log of ours");
             }
-            let core =
-                Core::new(config(node, pre_vote), restored, Index::ZERO, Time::from_micros(0));
+            let core = Core::new(config(node, bounds), restored, Index::ZERO, Time::from_micros(0));
             let log = entries.clone();
             let unsynced = Vec::new();
             let io = IoSeq::ZERO;
@@ -226,6 +311,11 @@ mod tests {
             let mut out = Output::default();
             let before = host.core.commit();
             host.core.step(Time::from_micros(host.now), event, &mut out);
+            // Only a cluster with a witness decides by what is placed.
+            if let Some(entry) = out.committed.last().filter(|_| self.has_witness()) {
+                let applied = Event::Applied { applied: entry.index, placed: entry.index };
+                host.core.step(Time::from_micros(host.now), applied, &mut out);
+            }
             let mut hard_state = host.hard_state;
             for op in &out.log_ops {
                 write(&mut host.log, &mut hard_state, op);
@@ -241,8 +331,14 @@ mod tests {
             if is_same && news == 0 {
                 return None;
             }
-            if out.fatal.is_some() || host.core.check_invariants().is_err() {
+            let is_witness = host.core.id().is_witness();
+            let is_found_out =
+                is_witness && self.is_restored && matches!(out.fatal, Some(Fatal::LogLost { .. }));
+            if (out.fatal.is_some() && !is_found_out) || host.core.check_invariants().is_err() {
                 next.wrong = Some(Wrong::Broken);
+            }
+            if is_witness && !matches!(host.core.role(), RoleName::Follower | RoleName::Learner) {
+                next.wrong = Some(Wrong::Campaign);
             }
             next.hosts[node] = Arc::new(host);
             if out.roles.iter().any(|change| change.role == RoleName::Leader) {
@@ -257,6 +353,9 @@ mod tests {
 
         /// Says whether the message is new.
         fn send(&mut self, message: &Message) -> bool {
+            if message.to.is_witness() && has_proposal(&message.body) {
+                self.wrong = Some(Wrong::Disclosed);
+            }
             let mut hasher = DefaultHasher::new();
             message.hash(&mut hasher);
             let digest = hasher.finish();
@@ -303,23 +402,26 @@ mod tests {
             }
         }
 
-        /// If an entry of two logs has the same index and term, all before it are the same.
+        /// If an entry of two logs has the same index and term, all before it are the same. A witness has
+        /// only the term of a proposal.
         fn match_logs(&mut self, node: usize) {
             let own = &self.hosts[node].log;
             for other in &self.hosts {
                 let both = own.iter().zip(&other.log);
                 let shared = both.clone().rposition(|(a, b)| a.term == b.term);
                 let mut shared = both.take(shared.map_or(0, |place| place + 1));
-                if shared.any(|(a, b)| a != b) {
+                let is_blank =
+                    [&self.hosts[node], other].iter().any(|host| host.core.id().is_witness());
+                if shared.any(|(a, b)| if is_blank { !is_same_but_blank(a, b) } else { a != b }) {
                     self.wrong = Some(Wrong::Matching);
                 }
             }
         }
 
-        fn crash(&self, node: usize, pre_vote: PreVote) -> Self {
+        fn crash(&self, node: usize, bounds: &Bounds) -> Self {
             let host = &self.hosts[node];
             let mut next = self.clone();
-            let host = Host::start(node, pre_vote, host.hard_state, host.entries.clone());
+            let host = Host::start(node, bounds, host.hard_state, host.entries.clone());
             next.hosts[node] = Arc::new(host);
             next.crashes += 1;
             next
@@ -345,6 +447,150 @@ mod tests {
         }
     }
 
+    /// What only worlds with a witness do.
+    impl State {
+        fn has_witness(&self) -> bool {
+            self.hosts[WITNESS].core.id().is_witness()
+        }
+
+        fn after(self, node: usize, late: u64, event: Event) -> Self {
+            self.step(node, late, event).unwrap_or(self)
+        }
+
+        /// Takes all heartbeats and their answers out of the network.
+        fn take_beats(&mut self) -> Vec<Arc<Sent>> {
+            let is_beat = |sent: &mut Arc<Sent>| {
+                matches!(sent.message.body, Body::Heartbeat { .. } | Body::HeartbeatReply { .. })
+            };
+            self.sent.extract_if(.., is_beat).collect()
+        }
+
+        fn beat(self, leader: usize, peer: usize) -> Self {
+            let mut next = self.after(leader, 0, Event::Tick);
+            for node in [peer, leader] {
+                for sent in next.take_beats().iter().filter(|sent| receiver(&sent.message) == node)
+                {
+                    next = next.after(node, 0, Event::Message(sent.message.clone()));
+                }
+            }
+            next
+        }
+
+        /// Each message arrives once, until node 1 is as wanted. Then only appends stay on their way.
+        fn until(mut self, is_wanted: impl Fn(&Core) -> bool) -> Self {
+            while !is_wanted(&self.hosts[0].core) {
+                let message = self.sent.remove(0).message.clone();
+                self = self.after(receiver(&message), 0, Event::Message(message)).all_synced();
+            }
+            self.sent.retain(|sent| matches!(sent.message.body, Body::Append { .. }));
+            self
+        }
+
+        fn mishap(&self, node: usize, late: u64, event: Event) -> Option<Self> {
+            let mut next = self.step(node, late, event)?;
+            next.take_beats();
+            next.mishaps += 1;
+            Some(next)
+        }
+
+        fn restore_witness(&self, bounds: &Bounds) -> Self {
+            let voted_for = Some(self.hosts[0].core.id());
+            let hard_state = HardState { term: Term::new(1), voted_for };
+            let entries = self.hosts[WITNESS].entries[..1].to_vec();
+            let mut next = Self { is_restored: true, ..self.clone() };
+            next.hosts[WITNESS] = Arc::new(Host::start(WITNESS, bounds, hard_state, entries));
+            next
+        }
+
+        /// Whether the leader of the newest term that had one says that any machine could fail.
+        fn is_redundant(&self) -> bool {
+            self.leaders.last().is_some_and(|(_, id)| {
+                self.hosts[node_of(*id)].core.redundancy() == Some(Redundancy::Full)
+            })
+        }
+
+        /// What comes of this state if all messages on their way are lost, and the machine `gone` too.
+        fn outcome(&self, gone: Option<usize>) -> Outcome {
+            thread_local! {
+                /// Many states differ only in their messages, or in the machine that is gone.
+                static KNOWN: RefCell<HashMap<u64, Outcome>> = RefCell::default();
+            }
+            let mut hasher = DefaultHasher::new();
+            for node in rest(gone) {
+                self.hosts[node].digest.hash(&mut hasher);
+            }
+            (&self.leaders, &self.committed, self.is_restored).hash(&mut hasher);
+            let go_on = || Self { sent: Vec::new(), wrong: None, ..self.clone() }.go_on(gone);
+            KNOWN.with_borrow_mut(|known| *known.entry(hasher.finish()).or_insert_with(go_on))
+        }
+
+        fn go_on(mut self, gone: Option<usize>) -> Outcome {
+            if let Some(id) = gone.map(|gone| self.hosts[gone].core.id()) {
+                for node in rest(gone) {
+                    self = self.after(node, 0, Event::Unreachable(id));
+                }
+            }
+            self = self.exchange(gone);
+            for server in (0..WITNESS).cycle().take(TURNS).filter(|node| Some(*node) != gone) {
+                let host = &self.hosts[server];
+                let late = host.core.deadline().as_micros().saturating_sub(host.now);
+                self = self.after(server, late, Event::Tick).exchange(gone);
+                let before = self.hosts[server].last();
+                self =
+                    self.after(server, 0, Event::Propose(proposal(server, u8::MAX))).exchange(gone);
+                if self.wrong.is_some() {
+                    return Outcome::Breaks;
+                }
+                if self.hosts[server].core.commit().get() > before {
+                    return Outcome::Commits;
+                }
+            }
+            Outcome::Waits
+        }
+
+        /// The disks sync and each message arrives once, until all is quiet. Leases end before a vote arrives.
+        fn exchange(mut self, gone: Option<usize>) -> Self {
+            for _ in 0..EXCHANGES_MAX {
+                for node in rest(gone) {
+                    while !self.hosts[node].unsynced.is_empty() {
+                        self = self.sync(node).unwrap_or(self);
+                    }
+                }
+                let sent = std::mem::take(&mut self.sent);
+                if sent.is_empty() {
+                    return self;
+                }
+                for Sent { message, .. } in sent.iter().map(Arc::as_ref) {
+                    let node = receiver(message);
+                    let follows = self.hosts[node].core.role() == RoleName::Follower;
+                    let late = u64::from(follows && matches!(message.body, Body::Vote { .. }));
+                    if Some(node) != gone {
+                        self = self.after(node, late, Event::Message(message.clone()));
+                    }
+                }
+            }
+            Self { wrong: Some(Wrong::Broken), ..self }
+        }
+    }
+
+    fn rest(gone: Option<usize>) -> impl Iterator<Item = usize> {
+        (0..NODES).filter(move |node| Some(*node) != gone)
+    }
+
+    fn has_proposal(body: &Body) -> bool {
+        let Body::Append { entries, .. } = body else { return matches!(body, Body::Propose(_)) };
+        entries.iter().any(|entry| matches!(entry.content, Content::Proposal(_)))
+    }
+
+    fn is_same_but_blank(one: &Entry, other: &Entry) -> bool {
+        let is_list = |entry: &Entry| matches!(entry.content, Content::Members(_));
+        if is_list(one) || is_list(other) {
+            one == other
+        } else {
+            one.position() == other.position()
+        }
+    }
+
     fn proposal(node: usize, serial: u8) -> Arc<Proposal> {
         Arc::new(Proposal {
             origin: NodeId::new(u64::try_from(node).unwrap() + 1),
@@ -356,7 +602,7 @@ mod tests {
     }
 
     fn receiver(message: &Message) -> usize {
-        usize::try_from(message.to.get()).unwrap() - 1
+        node_of(message.to)
     }
 
     impl Bounds {
@@ -368,9 +614,84 @@ mod tests {
                 let mut nexts = places.filter_map(|place| self.act(&state, Action::Deliver(place)));
                 match nexts.next() {
                     Some(next) => state = next.all_synced(),
-                    None => return State { sent: Vec::new(), ..state },
+                    None => break,
                 }
             }
+            if state.has_witness() {
+                state = state.beat(0, 1).beat(0, WITNESS);
+                assert!(state.is_redundant(), "all three have everything");
+            }
+            State { sent: Vec::new(), ..state }
+        }
+
+        fn elected(&self, fresh: &State) -> State {
+            let state = self.act(fresh, Action::Timeout(0)).expect("it campaigns").all_synced();
+            state.until(|first| first.role() == RoleName::Leader)
+        }
+
+        fn alone(&self, led: &State) -> State {
+            let state = self.next_state(led, Action::Disconnect(0)).expect("it leads");
+            self.next_state(&state, Action::Propose(0)).expect("it leads")
+        }
+
+        fn changing(&self, led: &State) -> State {
+            let state = self.act(led, Action::Remove(0)).expect("it leads").all_synced();
+            let state = state.until(|first| !first.members().is_joint());
+            self.next_state(&state, Action::Propose(0)).expect("it leads")
+        }
+
+        /// What else can happen to a leader beside a witness.
+        fn actions_beside_witness(&self, state: &State, leader: usize, actions: &mut Vec<Action>) {
+            actions.extend(rest(Some(leader)).map(|peer| Action::Beat { leader, peer }));
+            if state.mishaps < self.mishaps {
+                actions
+                    .extend([Action::Disconnect, Action::Wait, Action::Batch].map(|to| to(leader)));
+            }
+            let witness = state.hosts[leader].core.peer(id_of(WITNESS, self.third));
+            let forgets = witness.is_some_and(|witness| witness.matched.get() > 1);
+            if self.image != Image::Never && forgets && !state.is_restored {
+                actions.push(Action::Restore(leader));
+            }
+        }
+
+        fn properties_of_witness(&self) -> Vec<Property<Self>> {
+            let mut properties = vec![
+                Property::always("no proposal reaches the witness", |_, s: &State| {
+                    s.wrong != Some(Wrong::Disclosed)
+                }),
+                Property::always("the witness never campaigns", |_, s: &State| {
+                    s.wrong != Some(Wrong::Campaign)
+                }),
+                Property::always(NO_LOSS, |_, s: &State| {
+                    (0..WITNESS).all(|server| s.outcome(Some(server)) != Outcome::Breaks)
+                }),
+            ];
+            // A witness that has lost entries is a failed machine already.
+            if self.image != Image::Never {
+                return properties;
+            }
+            properties.push(Property::always(
+                "if redundant, any machine can fail",
+                |_, s: &State| {
+                    !s.is_redundant()
+                        || (0..NODES).all(|node| s.outcome(Some(node)) == Outcome::Commits)
+                },
+            ));
+            properties.push(if self.removes.is_some() {
+                Property::always("all machines together commit", |_, s: &State| {
+                    s.outcome(None) == Outcome::Commits
+                })
+            } else {
+                Property::always(
+                    "a lone server is elected after a power cut",
+                    |bounds, s: &State| {
+                        s.leaders.last().map(|(_, id)| node_of(*id)).is_none_or(|leader| {
+                            s.crash(leader, bounds).outcome(Some(1 - leader)) == Outcome::Commits
+                        })
+                    },
+                )
+            });
+            properties
         }
 
         fn act(&self, state: &State, action: Action) -> Option<State> {
@@ -386,7 +707,7 @@ mod tests {
                     state.step(receiver(message), late, Event::Message(message.clone()))
                 }
                 Action::Sync(node) => state.sync(node),
-                Action::Crash(node) => Some(state.crash(node, self.pre_vote)),
+                Action::Crash(node) => Some(state.crash(node, self)),
                 Action::Propose(node) => {
                     let proposal = proposal(node, state.proposals);
                     let mut next = state.step(node, 0, Event::Propose(proposal))?;
@@ -394,13 +715,29 @@ mod tests {
                     Some(next)
                 }
                 Action::Remove(node) => {
-                    let change = Change::Remove(NodeId::new(self.removes?));
+                    let change =
+                        Change::Remove(id_of(node_of(NodeId::new(self.removes?)), self.third));
                     let request = ChangeId(1);
                     let mut next = state.step(node, 0, Event::ChangeMembers { request, change })?;
                     // A refusal leaves no trace in the log; then it may be asked for again.
                     next.removes = next.hosts[node].last() > state.hosts[node].last();
                     Some(next)
                 }
+                Action::Beat { leader, peer } => Some(state.clone().beat(leader, peer)),
+                Action::Disconnect(node) => {
+                    state.mishap(node, 0, Event::Unreachable(id_of(1 - node, self.third)))
+                }
+                // A tick would show the leader that it was suspended, and it would forgive the silence.
+                Action::Wait(node) => {
+                    state.mishap(node, PATIENCE_US, Event::RoundTrip(Duration::ZERO))
+                }
+                Action::Batch(node) => state.mishap(node, BATCH_US, Event::Tick),
+                Action::Restore(_) if self.image == Image::Unnoticed => {
+                    Some(state.restore_witness(self))
+                }
+                // A leader that steps down instead sends no heartbeat.
+                Action::Restore(leader) => Some(state.restore_witness(self).beat(leader, WITNESS))
+                    .filter(|next| next.hosts[leader].core.role() == RoleName::Leader),
             }
         }
     }
@@ -410,7 +747,7 @@ mod tests {
         type Action = Action;
 
         fn init_states(&self) -> Vec<State> {
-            let host = |node| Host::start(node, self.pre_vote, HardState::default(), Vec::new());
+            let host = |node| Host::start(node, self, HardState::default(), Vec::new());
             let fresh = State {
                 hosts: [0, 1, 2].map(|node| Arc::new(host(node))),
                 sent: Vec::new(),
@@ -420,11 +757,16 @@ mod tests {
                 crashes: 0,
                 proposals: 0,
                 removes: false,
+                mishaps: 0,
+                is_restored: false,
                 wrong: None,
             };
             match self.start {
                 Start::Fresh => vec![fresh],
+                Start::Elected => vec![self.elected(&fresh)],
                 Start::Led => vec![self.led(&fresh)],
+                Start::Alone => vec![self.alone(&self.led(&fresh))],
+                Start::Changing => vec![self.changing(&self.led(&fresh))],
             }
         }
 
@@ -445,6 +787,9 @@ mod tests {
                 }
                 if leads && self.removes.is_some() && !state.removes {
                     actions.push(Action::Remove(node));
+                }
+                if leads && state.has_witness() {
+                    self.actions_beside_witness(state, node, actions);
                 }
             }
             for (place, sent) in state.sent.iter().enumerate() {
@@ -493,6 +838,9 @@ mod tests {
                 let changed = |_: &Self, s: &State| s.changed;
                 properties.push(Property::sometimes("a member goes", changed));
             }
+            if self.third == Third::Witness {
+                properties.extend(self.properties_of_witness());
+            }
             properties
         }
     }
@@ -532,7 +880,14 @@ mod tests {
         pre_vote: PreVote::On,
         disk: Disk::Later,
         start: Start::Led,
+        third: Third::Server,
+        mishaps: 0,
+        image: Image::Never,
     };
+
+    const WITNESSED: Bounds = Bounds { third: Third::Witness, mishaps: 2, ..USUAL };
+    const ALONE: Bounds = Bounds { start: Start::Alone, ..WITNESSED };
+    const NO_LOSS: &str = "no commit is lost with a server";
 
     #[test]
     fn elections_hold_in_every_order() {
@@ -566,5 +921,55 @@ mod tests {
         look_at("another member goes, disks at once", at_once, states(10_000));
         let itself = Bounds { removes: Some(1), ..removes };
         look_at("the leader goes, a crash", itself, states(10_000));
+    }
+
+    #[test]
+    fn two_servers_and_a_witness_hold_in_every_order() {
+        let fresh =
+            Bounds { start: Start::Fresh, pre_vote: PreVote::Off, disk: Disk::AtOnce, ..WITNESSED };
+        look_at("a witness, first elections", fresh, states(10_000));
+        let elected =
+            Bounds { start: Start::Elected, crashes: 0, mishaps: 0, proposals: 0, ..fresh };
+        look_at("a witness, a new leader", elected, states(10_000));
+        look_at("a witness, a proposal, a crash", WITNESSED, states(10_000));
+    }
+
+    #[test]
+    fn a_server_that_is_alone_with_its_witness_holds_in_every_order() {
+        look_at("alone, a crash", ALONE, states(10_000));
+        look_at("alone, disks at once", Bounds { disk: Disk::AtOnce, ..ALONE }, states(10_000));
+    }
+
+    #[test]
+    fn a_change_of_members_beside_a_witness_holds_in_every_order() {
+        let at_once = Bounds { disk: Disk::AtOnce, ..WITNESSED };
+        let leader = Bounds {
+            removes: Some(1),
+            start: Start::Changing,
+            mishaps: 0,
+            crashes: 0,
+            term_max: 1,
+            ..at_once
+        };
+        look_at("the leader leaves a server and the witness", leader, states(10_000));
+        let other = Bounds { removes: Some(2), ..at_once };
+        look_at("the other server goes", other, states(10_000));
+        look_at("the witness goes", Bounds { removes: Some(3), ..at_once }, states(10_000));
+    }
+
+    const RESTORED: Bounds =
+        Bounds { image: Image::BesideLeader, disk: Disk::AtOnce, crashes: 0, mishaps: 1, ..ALONE };
+
+    #[test]
+    fn a_witness_from_an_old_image_does_not_vote_once_the_leader_has_seen_it() {
+        look_at("an old image of the witness", RESTORED, states(10_000));
+    }
+
+    /// The limit that docs/internals/decisions/witness.md states. It also shows that the judge can fail.
+    #[test]
+    fn an_old_image_that_no_leader_has_seen_can_lose_commits() {
+        let checker = Bounds { image: Image::Unnoticed, ..RESTORED }.checker();
+        let checker = checker.target_max_depth(5).spawn_bfs().join();
+        assert!(checker.discovery(NO_LOSS).is_some());
     }
 }
