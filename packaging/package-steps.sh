@@ -21,6 +21,8 @@ restart_running_services() {
   timeout 60 "$1" try-restart pickboxd.service 'pickboxd@*.service' >/dev/null ||
     echo "pickbox: a host is not ready yet; see: systemctl status 'pickboxd*'" >&2
   timeout 60 "$1" try-restart 'pickbox-mirror@*.service' >/dev/null || true
+  timeout 60 "$1" try-restart 'pickbox-witness@*.service' >/dev/null ||
+    echo "pickbox: a witness is not ready yet; see: pickbox status" >&2
   "$1" try-restart pickbox-hooks.service >/dev/null || true
 }
 
@@ -32,7 +34,17 @@ stop_services() {
   # The runner comes before the nodes: its hooks would report the end of the nodes as a failure.
   "$1" stop pickbox-hooks.service >/dev/null || true
   "$1" stop pickboxd.service 'pickboxd@*.service' 'pickbox-mirror@*.service' >/dev/null || true
+  name_witnesses >&2
+  "$1" stop 'pickbox-witness@*.service' >/dev/null || true
   name_dependents >&2
+}
+
+# Their clusters are on other hosts, and lose a vote.
+name_witnesses() {
+  for link in /etc/systemd/system/multi-user.target.wants/pickbox-witness@*.service; do
+    [ -L "$link" ] || continue
+    echo "pickbox: ${link##*/} stops, so its cluster needs both servers until it has another witness."
+  done
 }
 
 # Neither of these shows an error later: a service keeps reading its copy, and a job just does not run.

@@ -47,7 +47,7 @@ if [ "$1" -eq 0 ]; then
   # No purge follows that would remove these links.
   for wants in /etc/systemd/system/*.wants; do
     rm -f "$wants"/pickboxd.service "$wants"/pickboxd@*.service "$wants"/pickbox-hooks.service \
-      "$wants"/pickbox-mirror@*.service "$wants"/pickbox-own@*.service
+      "$wants"/pickbox-mirror@*.service "$wants"/pickbox-witness@*.service "$wants"/pickbox-own@*.service
   done
 fi
 

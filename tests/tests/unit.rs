@@ -29,13 +29,15 @@ fn the_unit_leaves_little() {
         return;
     }
     let arguments = ["security", "--offline=true", "--no-pager"];
-    let output = analyze(&arguments, &packaging("pickboxd.service"));
-    let words = text(&output.stdout);
-    let exposure = words.split("Overall exposure level for pickboxd.service: ").nth(1);
-    let exposure = exposure.and_then(|rest| rest.split(' ').next()).unwrap_or_else(|| {
-        panic!("systemd-analyze says: {words} {}", text(&output.stderr));
-    });
-    assert!(exposure.parse::<f64>().unwrap() <= EXPOSURE_MAX, "{words}");
+    for unit in ["pickboxd.service", "pickbox-witness@.service"] {
+        let output = analyze(&arguments, &packaging(unit));
+        let words = text(&output.stdout);
+        let exposure = words.split("Overall exposure level for ").nth(1);
+        let exposure = exposure.and_then(|rest| rest.split(' ').nth(1)).unwrap_or_else(|| {
+            panic!("systemd-analyze says: {words} {}", text(&output.stderr));
+        });
+        assert!(exposure.parse::<f64>().unwrap() <= EXPOSURE_MAX, "{words}");
+    }
 }
 
 /// A setting that is misspelt is none: systemd goes on without it.
@@ -50,6 +52,7 @@ fn the_unit_says_nothing_that_systemd_does_not_know() {
         "pickbox-hook-check.service",
         "pickbox-hook-check.timer",
         "pickbox-own@.service",
+        "pickbox-witness@.service",
     ] {
         let output = analyze(&["verify"], &packaging(unit));
         let told = text(&output.stderr);
