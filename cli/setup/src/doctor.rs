@@ -10,6 +10,7 @@ mod daemon;
 mod disk;
 mod host;
 mod mirror;
+mod witness;
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -26,6 +27,8 @@ use serde::Serialize;
 
 use self::checked_node::CheckedNode;
 use self::mirror::CheckedMirror;
+use crate::has_no_folder;
+use crate::host::Host;
 
 /// Check this host for problems and suggest fixes. The checks cover the kernel, system limits, clock, file
 /// system, disk, ports, permissions and versions. The daemon does not have to be running. The exit code is 1
@@ -103,6 +106,8 @@ impl Check {
 /// # Errors
 /// If the flags or the settings are not valid.
 pub fn run(arguments: &DoctorArguments) -> Result<Exit, CliError> {
+    let witnesses =
+        if arguments.names_nothing() { witness::of_host(&Host::real()) } else { Vec::new() };
     if let Some(mirror) = CheckedMirror::find(arguments) {
         if !arguments.json {
             say(format_args!(
@@ -111,7 +116,14 @@ pub fn run(arguments: &DoctorArguments) -> Result<Exit, CliError> {
                 mirror.state.display()
             ));
         }
-        return conclude(&mirror.checks(), arguments.json);
+        let checks: Vec<_> = mirror.checks().into_iter().chain(witnesses).collect();
+        return conclude(&checks, arguments.json);
+    }
+    if !witnesses.is_empty() && has_no_folder() {
+        if !arguments.json {
+            say("Checking the witnesses of this host, which has no folder.");
+        }
+        return conclude(&witnesses, arguments.json);
     }
     let mut node = CheckedNode::find(arguments)?;
     let target = ask::target(&node.addr, None)?;
@@ -150,7 +162,21 @@ pub fn run(arguments: &DoctorArguments) -> Result<Exit, CliError> {
     checks.extend(node.rights.iter().map(|sentence| Check::ok("rights", sentence)));
     checks.extend(conflict_copies(&node, &target, report.is_ok()));
     checks.extend(report.iter().flat_map(mirror::of_cluster));
+    checks.extend(report.iter().filter_map(witness::of_cluster));
+    checks.extend(witnesses);
     conclude(&checks, arguments.json)
+}
+
+impl DoctorArguments {
+    /// Whether no flag says what to check.
+    fn names_nothing(&self) -> bool {
+        let Self { folder, data_dir, state_dir, config, addr, json: _ } = self;
+        folder.is_none()
+            && data_dir.is_none()
+            && state_dir.is_none()
+            && config.is_none()
+            && addr.is_none()
+    }
 }
 
 fn conclude(checks: &[Check], is_json: bool) -> Result<Exit, CliError> {

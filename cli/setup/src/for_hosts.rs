@@ -23,7 +23,10 @@ use crate::host_state::{self, HostState};
 use crate::mirror::MirrorPlan;
 use crate::request::{SetupMode, SetupRequest};
 use crate::serving::StartOutcome;
-use crate::{SetupArguments, addresses, rejoin};
+use crate::witness::installed::InstalledWitness;
+use crate::witness::plan::WitnessPlan;
+use crate::witness::state::{Condition, WitnessState};
+use crate::{SetupArguments, addresses, rejoin, witness};
 
 /// The settings that the setup chooses for each host.
 const CHOSEN: [&str; 9] = [
@@ -255,5 +258,91 @@ impl FolderSetup<'_> {
         request.further.clone_from(&self.settings.0);
         request.further.retain(|key, value| is_portable(key, value) && !FLAGS.contains(&key));
         Ok(request)
+    }
+}
+
+/// A witness in the saved setup of a host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SavedWitness {
+    /// The instance of its unit.
+    pub name: String,
+    /// The id of its cluster, which tells which token belongs to it.
+    pub cluster: String,
+    /// The port that the firewalls let the servers reach.
+    pub port: u16,
+}
+
+impl SavedWitness {
+    /// The witnesses of this host that `pickbox setup --undo` has not stopped.
+    ///
+    /// # Errors
+    /// If systemd does not answer.
+    pub fn in_use() -> Result<Vec<Self>, CliError> {
+        let host = Host::real();
+        let mut all = Vec::new();
+        for witness in InstalledWitness::all(&host) {
+            if WitnessState::read(&host, &witness)?.condition != Condition::Undone {
+                all.push(Self { name: witness.name, cluster: witness.cluster, port: witness.port });
+            }
+        }
+        Ok(all)
+    }
+
+    /// Makes the checks of the setup, and changes nothing.
+    ///
+    /// # Errors
+    /// If the setup would be refused.
+    pub fn plan(&self, token: Option<&Token>, flags: &HostFlags) -> Result<WitnessSetup, CliError> {
+        let host = Host::real();
+        let known = InstalledWitness::all(&host).into_iter().find(|it| it.cluster == self.cluster);
+        if known.is_none() && token.is_none() {
+            return Err(CliError::Usage(
+                "It needs a token of its cluster. Run `pickbox token create --witness` in that folder on a server, with \
+                 --node NAME if this host replaces the saved one, and pass the result with --token-file."
+                    .to_owned(),
+            ));
+        }
+        addresses::check_name(flags.host.as_deref())?;
+        let arguments = SetupArguments {
+            // A witness that exists keeps its settings, as a folder does.
+            port: known.is_none().then_some(self.port),
+            name: Some(known.map_or_else(|| self.name.clone(), |it| it.name)),
+            node_id: flags.node_id.clone(),
+            host: flags.host.clone(),
+            ..SetupArguments::default()
+        };
+        WitnessPlan::new(&host, &arguments, token, witness::program).map(WitnessSetup)
+    }
+}
+
+/// What `pickbox setup --witness` would do for a saved witness.
+#[derive(Debug)]
+pub struct WitnessSetup(WitnessPlan);
+
+impl WitnessSetup {
+    /// Whether it does more than wait for the vote.
+    #[must_use]
+    pub fn changes_host(&self) -> bool {
+        !self.0.steps.is_empty()
+    }
+
+    /// What it does, as a step of a plan.
+    #[must_use]
+    pub fn title(&self) -> String {
+        let witness = &self.0.witness;
+        if self.changes_host() {
+            format!("start the witness of cluster {} at {}", witness.cluster, witness.address())
+        } else {
+            format!("wait until the witness {} votes", witness.name)
+        }
+    }
+
+    /// Sets the witness up, and waits until it votes.
+    ///
+    /// # Errors
+    /// If a step fails, or it does not vote in time.
+    pub fn carry_out(&self) -> Result<(), CliError> {
+        self.0.carry_out(&Host::real())?.map_or(Ok(()), |why| Err(CliError::Cluster(why)))
     }
 }

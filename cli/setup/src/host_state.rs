@@ -16,6 +16,7 @@ use crate::addresses::{self, Address};
 use crate::host::{Account, Folder, Host, IDENTITY};
 use crate::request::SetupRequest;
 use crate::unit::{self, Unit};
+use crate::witness::installed::InstalledWitness;
 use crate::{ports, settings, steps};
 
 /// An existing node of this host.
@@ -69,9 +70,9 @@ impl HostState {
         let mut unit = unit(host, &request.instance)?;
         let file = |place: &&str| host.has(&Path::new(place).join(request.instance.unit_file()));
         unit.is_there |= unit::PLACES.iter().any(file);
-        let [tcp, tcp6] = ["tcp", "tcp6"].map(|name| host.text(&format!("/proc/net/{name}")));
-        let mut listening = ports::listening(&tcp);
-        listening.append(&mut ports::listening(&tcp6));
+        let mut listening = ports::in_use(host);
+        // A witness that is stopped needs its port again.
+        listening.extend(InstalledWitness::all(host).iter().map(|it| it.port));
         let nodes = nodes(host)?;
         let known = nodes.iter().find(|node| node.instance == request.instance);
         let place = request.folder.as_ref().or(known.map(|node| &node.options.data_dir));

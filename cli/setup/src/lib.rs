@@ -32,6 +32,7 @@ mod settings;
 mod steps;
 mod undo;
 mod unit;
+mod witness;
 
 use std::path::{Path, PathBuf};
 
@@ -62,6 +63,7 @@ use steps::SetupStep;
 
 pub use service::NodeService;
 pub use undo::{BeforeUndo, UndoneNode};
+pub use witness::state::HostWitnesses;
 
 /// Set up a replicated folder on this host. The command creates the user, the directories, the settings and a
 /// systemd service, starts the service, and enables it at boot. On the first host, pass --bootstrap; the command
@@ -83,6 +85,11 @@ pub struct SetupArguments {
     /// host of the cluster. With the token of a mirror, the directory becomes a mirror
     #[argh(option)]
     token_file: Option<PathBuf>,
+
+    /// make this machine the witness of two servers: it votes, so that either can fail, but has no folder. It needs
+    /// the token of `pickbox token create --witness`. Behind NAT, pass the public address to --host
+    #[argh(switch)]
+    witness: bool,
 
     /// IP address or host name at which the other hosts reach this one (default: its only address, or the one
     /// in the cluster's network)
@@ -203,6 +210,16 @@ pub fn start_hook_runner() -> Result<bool, CliError> {
     hook_runner::start(&Host::real(), || Ok(host_state::program()?.with_file_name("pickbox")))
 }
 
+/// Whether this host keeps no folder: each that it had was undone, and no daemon runs without settings.
+#[must_use]
+pub fn has_no_folder() -> bool {
+    let host = Host::real();
+    !nodes::has_unreadable(&host)
+        && nodes::find(&host).iter().all(InstalledNode::is_undone)
+        && InstalledMirror::all(&host).iter().all(InstalledMirror::is_undone)
+        && pickbox_client::running_daemons().into_iter().next().is_none()
+}
+
 /// Runs `pickbox setup`.
 ///
 /// # Errors
@@ -216,7 +233,12 @@ pub fn run(arguments: &SetupArguments, before_undo: BeforeUndo) -> Result<Exit, 
     }
     addresses::check_name(arguments.host.as_deref())?;
     let host = Host::real();
-    if arguments.undo { undo(&host, arguments, before_undo) } else { set_up(&host, arguments) }
+    match (arguments.undo, arguments.witness) {
+        (true, _) if witness::is_meant_by_undo(&host, arguments) => witness::undo(&host, arguments),
+        (true, _) => undo(&host, arguments, before_undo),
+        (false, true) => witness::set_up(&host, arguments),
+        (false, false) => set_up(&host, arguments),
+    }
 }
 
 fn undo(
@@ -261,6 +283,9 @@ fn set_up(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError>
     match (&request.entry, known) {
         (Some(SetupMode::Join(token)), _) if token.kind() == TokenKind::Mirror => {
             return mirror::set_up(host, arguments, &request, Some(token));
+        }
+        (Some(SetupMode::Join(token)), _) if token.kind() == TokenKind::Witness => {
+            return Err(witness::needs_flag());
         }
         (None, Some(_)) => return mirror::set_up(host, arguments, &request, None),
         (Some(_), Some(known)) => return Err(mirror::is_taken(&known)),

@@ -17,9 +17,10 @@ pub(super) enum Membership {
     /// Its daemon does not answer.
     Unknown,
     Removed,
-    /// The cluster has no other member, but perhaps these mirrors.
+    /// The cluster has no other server, but perhaps these mirrors and a witness.
     Last {
         mirrors: Vec<String>,
+        witness: Option<String>,
     },
     /// All other members are offline.
     Alone,
@@ -43,16 +44,24 @@ impl Membership {
         let others = || status.nodes.iter().filter(|it| it.node_id != status.node_id);
         let reached = || others().filter(|it| it.reached != Reached::No);
         let online: Vec<_> = reached().map(|it| it.node_id.clone()).collect();
-        let voters = status.nodes.iter().filter(|it| it.member == MemberRole::Voter).count();
+        // The witness is not among the nodes: it has a vote, but no folder and no commands.
+        let witness = status.witness().filter(|it| it.role == MemberRole::Voter);
+        let voters = status.nodes.iter().filter(|it| it.member == MemberRole::Voter).count()
+            + usize::from(witness.is_some());
+        let votes_left = reached().filter(|it| it.member == MemberRole::Voter).count()
+            + usize::from(witness.is_some_and(|it| it.connected));
         if status.is_excluded() {
             Self::Removed
         } else if status.members.iter().all(|it| it.node_id != status.node_id) {
             Self::Unknown
         } else if others().next().is_none() {
-            Self::Last { mirrors: status.mirrors.iter().map(|it| it.name.clone()).collect() }
+            Self::Last {
+                mirrors: status.mirrors.iter().map(|it| it.name.clone()).collect(),
+                witness: status.witness().map(|it| it.node_id.clone()),
+            }
         } else if online.is_empty() {
             Self::Alone
-        } else if reached().filter(|it| it.member == MemberRole::Voter).count() > voters / 2 {
+        } else if votes_left > voters / 2 {
             Self::Spare { online }
         } else {
             Self::Needed { online }
@@ -74,10 +83,10 @@ impl Membership {
             Self::Unknown => format!(
                 "If the cluster goes on and still lists {name}, run this on a host of the cluster: {remove}"
             ),
-            Self::Last { mirrors } if mirrors.is_empty() => {
+            Self::Last { mirrors, .. } if mirrors.is_empty() => {
                 format!("{name} was the last member, so the folder is a plain directory now.")
             }
-            Self::Last { mirrors } => format!(
+            Self::Last { mirrors, .. } => format!(
                 "{name} was the last member, so the folder is a plain directory now. These mirrors get no more \
                  changes: {}. To stop one, run this on its host: pickbox setup DIRECTORY --undo",
                 mirrors.join(", ")
@@ -96,6 +105,12 @@ impl Membership {
                 online.join(" or ")
             ),
         };
-        format!("To start it again: {setup}\n{rest}\n")
+        let witness = match self {
+            Self::Last { witness: Some(witness), .. } => format!(
+                "The witness {witness} is no longer needed. To stop it, run this there: pickbox setup --witness --undo\n"
+            ),
+            _ => String::new(),
+        };
+        format!("To start it again: {setup}\n{rest}\n{witness}")
     }
 }

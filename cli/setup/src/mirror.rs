@@ -287,11 +287,7 @@ fn install(
         SetupStep::MakeState { path: mirror.state_dir.clone(), owner },
         SetupStep::WriteToken { path: mirror.token(), owner, token: token.clone() },
     ];
-    let file = Path::new("/etc/systemd/system").join(TEMPLATE);
-    let is_installed = |place: &&str| host.has(&Path::new(place).join(TEMPLATE));
-    if !host.has(&file) && !unit::PLACES.iter().any(is_installed) {
-        plan.push(SetupStep::Write { path: file, text: SHIPPED.to_owned() });
-    }
+    plan.extend(unit::missing_template(host, TEMPLATE, SHIPPED));
     let mut words = vec![program, "mirror".into(), mirror.folder.clone()];
     words.extend(["--state-dir".into(), mirror.state_dir.clone()]);
     words.extend(mirror.work_dir.iter().flat_map(|work| ["--work-dir".into(), work.clone()]));
@@ -335,12 +331,8 @@ fn await_start(host: &Host<'_>, mirror: &InstalledMirror) -> Result<bool, CliErr
         let has_ended = property(host, mirror, "Job").is_empty()
             && ["failed", "auto-restart"].contains(&property(host, mirror, "SubState").as_str());
         if has_ended {
-            let run = format!("_SYSTEMD_INVOCATION_ID={}", property(host, mirror, "InvocationID"));
-            let _ = host.run("journalctl", &["--sync"]);
-            let log = host.run("journalctl", &["--output=cat", "--lines=3", &run]);
-            let log = log.unwrap_or_default();
-            let text = format!("The mirror did not start:\n{}", log.trim_end());
-            return Err(CliError::Cluster(text));
+            let log = unit::last_lines(host, &mirror.unit());
+            return Err(CliError::Cluster(format!("The mirror did not start:\n{log}")));
         }
         if clock::now() >= deadline {
             return Ok(false);

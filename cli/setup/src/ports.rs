@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pickbox_base::exit::CliError;
 use pickbox_base::settings::options::{DASHBOARD_PORT, DaemonOptions, PortOrigin};
 
+use crate::host::Host;
 use crate::host_state::HostState;
 
 /// The default port for the other nodes.
@@ -44,6 +45,38 @@ pub(super) fn dashboard(said: Option<u16>, found: &HostState) -> Result<u16, Cli
             .or_else(|| (DASHBOARD_FIRST..=u16::MAX).find(is_free))
             .unwrap_or(0)),
     }
+}
+
+/// The ports of a host that have a listener.
+pub(super) fn in_use(host: &Host<'_>) -> BTreeSet<u16> {
+    let of_file = |name: &&str| listening(&host.text(&format!("/proc/net/{name}")));
+    ["tcp", "tcp6"].iter().flat_map(of_file).collect()
+}
+
+/// For a process with one port: `said` if it is free, or an error; without it the first free port from `first`.
+pub(super) fn choose_one(
+    said: Option<u16>,
+    first: u16,
+    taken: &PortOwners,
+) -> Result<u16, CliError> {
+    let free = (first..=first.saturating_add(TRIES)).find(|port| !taken.contains_key(port));
+    let text = match (said, said.and_then(|port| taken.get(&port))) {
+        (Some(0), _) => {
+            "--port 0 cannot be used. Pass a port from 1024 to 65535, or leave --port out."
+                .to_owned()
+        }
+        (Some(port), Some(who)) => {
+            format!(
+                "--port {port} is not available: it is used by {who}. Pass another one, or leave --port out."
+            )
+        }
+        (Some(port), None) => return Ok(port),
+        (None, _) => match free {
+            Some(port) => return Ok(port),
+            None => format!("No free port was found from {first} on. Pass one with --port PORT."),
+        },
+    };
+    Err(CliError::Usage(text))
 }
 
 /// The ports with a listener, from the text of /proc/net/tcp or /proc/net/tcp6.

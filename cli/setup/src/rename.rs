@@ -61,7 +61,7 @@ fn leave(admin: SocketAddr, name: &str) -> Result<Token, CliError> {
 
 /// A member that can admit the node.
 fn other(report: &StatusReport) -> Result<&MemberReport, CliError> {
-    let others = || report.members.iter().filter(|member| member.node_id != report.node_id);
+    let others = || report.servers().filter(|member| member.node_id != report.node_id);
     let there = others().find(|member| member.connected && member.key.is_some());
     there.ok_or_else(|| {
         CliError::Cluster(format!(

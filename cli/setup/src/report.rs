@@ -23,6 +23,8 @@ use crate::{groups, places};
 
 /// This many hosts stay available when one is lost.
 const HOSTS_ENOUGH: usize = 3;
+/// This many hosts stay available too, if they have a witness.
+const SERVERS_OF_WITNESS: usize = 2;
 /// Most files of each kind that a real run names; `pickbox conflicts` lists the rest.
 const FILES_SHOWN_MAX: usize = 20;
 
@@ -127,7 +129,7 @@ impl SetupReport {
                 harmless(&nodes.join(", ")), self.folder_flag()
             )
         }));
-        let count = report.members.len();
+        let count = report.servers().count();
         if count > 1 && (!report.is_live || report.pending > 0) {
             // Writing to a String cannot fail.
             let _ = writeln!(
@@ -139,7 +141,8 @@ impl SetupReport {
         if let Some((why, command)) = self.advice() {
             let _ = writeln!(text, "{why}:\n\n  {command}\n");
         }
-        text + &self.next_step(count, owner)
+        let witness = report.witness().map(|it| it.node_id.as_str());
+        text + &self.next_step(count, witness, owner)
     }
 
     /// The rule that the folder should get, unless it has one.
@@ -148,10 +151,16 @@ impl SetupReport {
         rules::hidden_copies_advice(&known, &self.folder_flag())
     }
 
-    /// What to do next, in a cluster with this number of members.
-    fn next_step(&self, count: usize, owner: ServiceUser) -> String {
+    /// What to do next, in a cluster with this number of servers.
+    fn next_step(&self, count: usize, witness: Option<&str>, owner: ServiceUser) -> String {
         let flag = self.folder_flag();
-        match &self.next {
+        if let Some(witness) = witness.filter(|_| count >= SERVERS_OF_WITNESS) {
+            return format!(
+                "{count} hosts have the folder, and {} is their witness. `pickbox status{flag}` shows them.\n",
+                harmless(witness)
+            );
+        }
+        let text = match &self.next {
             Some(next) => format!(
                 "To add the next host, install Pickbox there and run this as root within an hour:\n\n  {next}\n\n"
             ),
@@ -162,7 +171,15 @@ impl SetupReport {
                 "To add a host, run `pickbox token create{flag}` here. Then run `{}` there as root, and paste the token.\n",
                 join_command(self.folder.as_ref(), &self.instance, (owner, self.mapping))
             ),
+        };
+        if count != SERVERS_OF_WITNESS {
+            return text;
         }
+        format!(
+            "{text}With two hosts, replication stops when either fails. In place of a third host, a small machine can be \
+             their witness, which stores no files: run `pickbox token create --witness{flag}` here, and \
+             `pickbox setup --witness --token-file -` there.\n"
+        )
     }
 
     /// The flag that selects this node in other commands, unless they reach it from any directory.
@@ -204,7 +221,7 @@ fn join_command(
     let keeps = match owners {
         (_, AccountMapping::ByNumber) => " --owners numeric",
         (ServiceUser::Root, AccountMapping::ByName) => " --keep-owners",
-        (ServiceUser::Pickbox, AccountMapping::ByName) => "",
+        (ServiceUser::Pickbox | ServiceUser::Witness, AccountMapping::ByName) => "",
     };
     format!("pickbox setup {} --token-file -{}{keeps}", shell_path(folder), instance.flag())
 }
@@ -235,15 +252,28 @@ mod tests {
     fn the_command_for_another_host_repeats_the_flags_and_quotes_the_folder() {
         let node = settings::check(&[("port", 8002.into()), ("data-dir", "/srv/a b".into())]);
         let report = SetupReport::new(&Instance::parse(Some("www")).unwrap(), &node.unwrap());
-        let text = report.next_step(1, ServiceUser::Root);
+        let text = report.next_step(1, None, ServiceUser::Root);
         for command in [
             "`pickbox token create --folder '/srv/a b'`",
             "`pickbox setup '/srv/a b' --token-file - --name www --keep-owners`",
         ] {
             assert!(text.contains(command), "{text}");
         }
-        assert!(!report.next_step(1, ServiceUser::Pickbox).contains("--keep-owners"));
+        assert!(!report.next_step(1, None, ServiceUser::Pickbox).contains("--keep-owners"));
         let numeric = SetupReport { mapping: AccountMapping::ByNumber, ..report };
-        assert!(numeric.next_step(1, ServiceUser::Root).contains("www --owners numeric`"));
+        assert!(numeric.next_step(1, None, ServiceUser::Root).contains("www --owners numeric`"));
+    }
+
+    #[test]
+    fn only_two_servers_without_a_witness_are_offered_one() {
+        let node = settings::check(&[("port", 8002.into()), ("data-dir", "/srv/a".into())]);
+        let report = SetupReport::new(&Instance::default(), &node.unwrap());
+        let text = |count, witness| report.next_step(count, witness, ServiceUser::Root);
+        assert!(text(2, None).contains("`pickbox token create --witness --folder /srv/a`"));
+        assert!(text(2, Some("small")).starts_with("2 hosts have the folder, and small is"));
+        assert!(text(1, Some("small")).starts_with("To add a host"));
+        for count in [1, 3] {
+            assert!(!text(count, None).contains("witness"), "{count}");
+        }
     }
 }

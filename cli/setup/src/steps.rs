@@ -18,6 +18,8 @@ const USER: &str = include_str!("../../../packaging/sysusers.d/pickbox.conf");
 const LINES_SHOWN_MAX: usize = 10;
 /// Its name.
 const NAME: &str = "pickbox";
+/// The user of witnesses, in the same format. Only a host that gets a witness needs it.
+const WITNESS_USER: &str = r#"u pickbox-witness - "Pickbox witness" /nonexistent"#;
 
 /// The owner of a file or directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +27,8 @@ pub(super) enum ServiceUser {
     Root,
     /// The user `pickbox`.
     Pickbox,
+    /// The user `pickbox-witness`, whom the nodes of the host do not trust.
+    Witness,
 }
 
 /// One step.
@@ -32,6 +36,8 @@ pub(super) enum ServiceUser {
 pub(super) enum SetupStep {
     /// Create the user `pickbox`.
     MakeUser,
+    /// Create the user `pickbox-witness`.
+    MakeWitnessUser,
     /// Create a group without members.
     MakeGroup(String),
     Make {
@@ -91,7 +97,11 @@ impl SetupStep {
 
 impl fmt::Display for ServiceUser {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if *self == Self::Root { "root" } else { NAME })
+        f.write_str(match self {
+            Self::Root => "root",
+            Self::Pickbox => NAME,
+            Self::Witness => "pickbox-witness",
+        })
     }
 }
 
@@ -99,6 +109,9 @@ impl fmt::Display for SetupStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::MakeUser => write!(f, "create the user and group {NAME}"),
+            Self::MakeWitnessUser => {
+                write!(f, "create the user and group {}", ServiceUser::Witness)
+            }
             Self::MakeGroup(name) => write!(f, "create the group {name}"),
             Self::Make { path, owner, mode } => {
                 write!(
@@ -172,6 +185,9 @@ impl Changes {
             SetupStep::MakeUser => {
                 let line = USER.lines().find(|line| line.starts_with('u')).unwrap_or_default();
                 host.run("systemd-sysusers", &["--inline", line])?;
+            }
+            SetupStep::MakeWitnessUser => {
+                host.run("systemd-sysusers", &["--inline", WITNESS_USER])?;
             }
             SetupStep::MakeGroup(name) => {
                 host.run("systemd-sysusers", &["--inline", &format!("g {name} -")])?;
@@ -304,7 +320,12 @@ fn opposite(words: &[String]) -> Option<Vec<String>> {
 
 /// The user `pickbox`, if there is one.
 pub(super) fn user(host: &Host<'_>) -> Option<Account> {
-    let line = host.run("getent", &["passwd", NAME]).ok()?;
+    user_named(host, ServiceUser::Pickbox)
+}
+
+/// The account of a service, if the host has it.
+pub(super) fn user_named(host: &Host<'_>, owner: ServiceUser) -> Option<Account> {
+    let line = host.run("getent", &["passwd", &owner.to_string()]).ok()?;
     let mut numbers = line.trim().split(':').skip(2).map(|field| field.parse().ok());
     Some(Account { uid: numbers.next()??, gid: numbers.next()?? })
 }
@@ -312,9 +333,9 @@ pub(super) fn user(host: &Host<'_>) -> Option<Account> {
 fn account(host: &Host<'_>, owner: ServiceUser) -> Result<Account, CliError> {
     match owner {
         ServiceUser::Root => Ok(ROOT),
-        ServiceUser::Pickbox => user(host).ok_or_else(|| {
+        ServiceUser::Pickbox | ServiceUser::Witness => user_named(host, owner).ok_or_else(|| {
             CliError::Cluster(format!(
-                "The user {NAME} does not exist. Create it: useradd --system --user-group {NAME}"
+                "The user {owner} does not exist. Create it: useradd --system --user-group {owner}"
             ))
         }),
     }

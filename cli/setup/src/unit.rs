@@ -11,7 +11,7 @@ use pickbox_base::systemd::UnitProperties;
 use pickbox_support::terminal::shell_path;
 
 use crate::host::Host;
-use crate::steps::ServiceUser;
+use crate::steps::{ServiceUser, SetupStep};
 
 /// The unit file, for hosts where it is not installed.
 const SHIPPED: &str = include_str!("../../../packaging/pickboxd.service");
@@ -75,6 +75,23 @@ impl Unit {
 pub(super) fn shipped(program: &Path, instance: &Instance) -> String {
     let text = if instance.is_first() { SHIPPED } else { SHIPPED_FURTHER };
     text.replace(PROGRAM_SHIPPED, &program.display().to_string())
+}
+
+/// The step that installs the unit file with this name, unless the host has one.
+pub(super) fn missing_template(host: &Host<'_>, name: &str, text: &str) -> Option<SetupStep> {
+    let path = Path::new("/etc/systemd/system").join(name);
+    let is_installed = |place: &&str| host.has(&Path::new(place).join(name));
+    let is_missing = !host.has(&path) && !PLACES.iter().any(is_installed);
+    is_missing.then(|| SetupStep::Write { path, text: text.to_owned() })
+}
+
+/// The end of what the latest process of a unit has logged.
+pub(super) fn last_lines(host: &Host<'_>, unit: &str) -> String {
+    let id = host.systemctl(&["show", "--value", "--property", "InvocationID", unit]);
+    let run = format!("_SYSTEMD_INVOCATION_ID={}", id.unwrap_or_default().trim());
+    let _ = host.run("journalctl", &["--sync"]);
+    let log = host.run("journalctl", &["--output=cat", "--lines=3", &run]);
+    log.unwrap_or_default().trim_end().to_owned()
 }
 
 /// Refuses a folder that a service cannot access, or that is not permanent.

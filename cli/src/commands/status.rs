@@ -21,6 +21,7 @@ use pickbox_client::services::fetch_briefs;
 use pickbox_client::{Session, SharedFlags};
 use pickbox_fs::processes::{Descriptor, describe, descriptors};
 use pickbox_hooks::unstarted;
+use pickbox_setup::HostWitnesses;
 use pickbox_store::agreed::level::VERSION;
 use pickbox_store::sqlite::{DatabaseHeader, HEADER_BYTES};
 use pickbox_support::terminal::shell_path;
@@ -29,9 +30,9 @@ use pickbox_types::problem_kind::ProblemKind;
 /// The most processes that are named.
 const USERS_MAX: usize = 20;
 
-/// Show whether the cluster is healthy, and what to do if not. Outside any folder, it shows all folders of this
-/// host. The exit code is 0 if all is well, 1 if there is a problem, 2 if no changes can be accepted because a
-/// majority of the hosts is offline, and 3 if the daemon does not answer.
+/// Show whether the cluster is healthy, and what to do if not. Outside any folder, it shows all folders and
+/// witnesses of this host. The exit code is 0 if all is well, 1 if there is a problem, 2 if no changes can be accepted
+/// because a majority of the hosts is offline, and 3 if the daemon does not answer.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "status")]
 pub(crate) struct StatusArguments {}
@@ -48,6 +49,26 @@ pub(crate) fn exit_of(verdict: ClusterVerdict) -> Exit {
 pub(crate) fn status(shared: &SharedFlags) -> Result<Exit, CliError> {
     let session = Session::choose(shared, &[])?;
     unstarted::announce();
+    // The only mirror of a host is chosen from any directory.
+    let is_about_host = session.is_default(shared)
+        || !shared.chooses_node() && installed::installed_nodes().is_empty();
+    let witnesses = if is_about_host { HostWitnesses::read()? } else { None };
+    let Some(witnesses) = witnesses else { return of_folders(&session, shared) };
+    if pickbox_setup::has_no_folder() {
+        if shared.json { show_json(&witnesses) } else { show_text(&witnesses.text()) }?;
+        return Ok(witnesses.exit().unwrap_or(Exit::Unreachable));
+    }
+    let outcome = of_folders(&session, shared);
+    // JSON is the report of one node.
+    if shared.json {
+        return outcome;
+    }
+    show_text(&format!("\n{}", witnesses.text()))?;
+    outcome.map(|exit| witnesses.exit().filter(|it| it.number() > exit.number()).unwrap_or(exit))
+}
+
+/// Reports the chosen folder, or all folders of this host.
+fn of_folders(session: &Session, shared: &SharedFlags) -> Result<Exit, CliError> {
     let shows_all = session.is_default(shared) && !shared.json;
     let nodes = if shows_all { installed::installed_nodes() } else { Vec::new() };
     let report_of = |node: &InstalledNode| section(&node.admin.into(), &node.folder);
@@ -170,6 +191,9 @@ fn for_people(report: &StatusReport, services: &[ServiceBrief], adviser: &Advise
     }
     if let Some(writers) = report.writers_text_with(services) {
         text.extend(["\n", &writers]);
+    }
+    if let Some(witness) = report.witness_state() {
+        text.extend(["\nwitness: ", &witness.text, "\n"]);
     }
     if let Some(words) = report.two_voters_words() {
         text.extend(["\ntwo voters: ", &adviser.message(&words), "\n"]);

@@ -11,7 +11,8 @@ pub(super) fn checks(node: &CheckedNode, report: Option<&StatusReport>) -> Vec<C
     let mut addresses: Vec<&str> = members.iter().map(|member| member.address.as_str()).collect();
     addresses.extend(report.is_none().then_some(node.peer_address.as_str()));
     let is_cut_off = report.is_some_and(|report| report.leader_id.is_none() && !report.is_removed);
-    let missing = members.iter().filter(|member| is_cut_off && !member.connected);
+    // A witness has its own check, and cannot be asked to admit a host.
+    let missing = members.iter().filter(|it| is_cut_off && !it.connected && !it.is_witness());
     let missing = missing.map(|member| {
         let text = format!(
             "{} cannot be reached at {}. If it runs at another address now, set join = \"HOST:PORT\" to that \

@@ -113,7 +113,7 @@ fn found_versions(report: &StatusReport) -> Vec<(String, String)> {
         ("pickbox".to_owned(), VERSION.to_owned()),
         (report.node_id.clone(), report.version.clone()),
     ];
-    let others = report.members.iter().filter(|member| member.node_id != report.node_id);
+    let others = report.servers().filter(|member| member.node_id != report.node_id);
     found.extend(others.filter_map(|member| {
         let peer: SocketAddr = member.address.parse().ok()?;
         let port = peer.port().checked_add(ADMIN_PORT_ABOVE)?;
