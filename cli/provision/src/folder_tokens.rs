@@ -7,7 +7,7 @@ use pickbox_base::exit::CliError;
 use pickbox_base::settings::secret_file;
 use pickbox_base::text::output::say;
 use pickbox_client::ask::ask_ok;
-use pickbox_raft::token::Token;
+use pickbox_raft::token::{Token, TokenKind};
 use zeroize::Zeroizing;
 
 use super::installed_folder::InstalledFolder;
@@ -88,13 +88,20 @@ impl FolderTokens {
         let fit = |it: &&FolderToken| {
             (it.token.cluster.to_string() == cluster, it.folder.as_deref() == Some(folder))
         };
-        let best = self.0.iter().map(|it| fit(&it)).max().filter(|best| *best != (false, false))?;
-        let mut fitting = self.0.iter().filter(|it| fit(it) == best);
+        let usable = || self.0.iter().filter(|it| it.token.kind() != TokenKind::Witness);
+        let best = usable().map(|it| fit(&it)).max().filter(|best| *best != (false, false))?;
+        let mut fitting = usable().filter(|it| fit(it) == best);
         // Two mirrors of one cluster have different directories, and only the path tells their tokens apart.
         match (fitting.next(), fitting.next()) {
             (Some(only), None) => Some(&only.token),
             _ => None,
         }
+    }
+
+    /// The token for the witness of this cluster.
+    pub(crate) fn for_witness(&self, cluster: &str) -> Option<&Token> {
+        let mut tokens = self.0.iter().map(|it| &it.token);
+        tokens.find(|it| it.kind() == TokenKind::Witness && it.cluster.to_string() == cluster)
     }
 }
 
@@ -140,6 +147,17 @@ mod tests {
         assert_eq!(found(&site, "/srv/my files"), Some(site.cluster));
         assert_eq!(found(&lost, "/srv/my files"), Some(restored.cluster));
         assert_eq!(found(&lost, "/var/www"), None);
+    }
+
+    #[test]
+    fn a_folder_and_a_witness_never_get_the_token_of_the_other() {
+        let mut tokens = FolderTokens::default();
+        let text = format!("{} /a\n{} /b", *token(1).for_witness().line(), *token(2).line());
+        tokens.add(&text).unwrap();
+        let [first, second] = [1, 2].map(|it| token(it).cluster.to_string());
+        assert!(tokens.find(&first, Path::new("/a")).is_none());
+        assert!(tokens.for_witness(&first).is_some());
+        assert!(tokens.for_witness(&second).is_none());
     }
 
     proptest! {

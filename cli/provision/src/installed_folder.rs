@@ -26,17 +26,22 @@ impl InstalledFolder {
 
     /// The folders that `pickbox setup --undo` has not stopped. It fails if there is none, or if one may be missing.
     pub(crate) fn in_use() -> Result<Vec<Self>, CliError> {
+        let all = Self::in_use_or_none()?;
+        if all.is_empty() {
+            return Err(CliError::Cluster("No folder is set up on this host. Run this command on a host that has the folders.".to_owned()));
+        }
+        Ok(all)
+    }
+
+    /// The same for a host that needs no folder, such as a witness.
+    pub(crate) fn in_use_or_none() -> Result<Vec<Self>, CliError> {
         if has_unreadable(&HostFiles::real()) {
             return Err(CliError::Cluster(format!(
                 "A folder would be left out, because a .toml file in {SETTINGS_DIR} is unreadable or has no valid settings. \
                  Correct it, or move it away."
             )));
         }
-        let all: Vec<_> = Self::all().filter(|it| !it.is_undone()).collect();
-        if all.is_empty() {
-            return Err(CliError::Cluster("No folder is set up on this host. Run this command on a host that has the folders.".to_owned()));
-        }
-        Ok(all)
+        Ok(Self::all().filter(|it| !it.is_undone()).collect())
     }
 
     pub(crate) fn at(top: &Path) -> Option<Self> {

@@ -14,7 +14,7 @@ use pickbox_base::{Host, files};
 use pickbox_client::{folder_around, physical};
 use pickbox_hooks::registry::HookRegistry;
 use pickbox_raft::token::Token;
-use pickbox_setup::for_hosts::HostFlags;
+use pickbox_setup::for_hosts::{HostFlags, WitnessSetup};
 use pickbox_support::clock;
 use pickbox_support::terminal::shell_path;
 
@@ -203,7 +203,7 @@ impl ApplySetup {
             merge: self.merge,
             discard_local: self.discard_local,
         };
-        let folders = self.checked_folders(&setup, &tokens, &flags).map_err(|obstacles| {
+        let (folders, witnesses) = self.checked(&setup, &tokens, &flags).map_err(|obstacles| {
             CliError::Cluster(format!(
                 "This host is not ready for the setup, so nothing{} was changed:\n  {}\nIf it should differ from the saved host, edit {}.",
                 if has_unpacked { " but those files" } else { "" },
@@ -211,7 +211,9 @@ impl ApplySetup {
                 shell_path(file)
             ))
         })?;
-        let steps = plan::steps(&setup, &folders, &registry, self.bootstrap)?;
+        // The witnesses come first: their tokens expire, and they wait for no files.
+        let mut steps: Vec<_> = witnesses.iter().map(Step::Witness).collect();
+        steps.extend(plan::steps(&setup, &folders, &registry, self.bootstrap)?);
         if steps.iter().any(Step::changes_host) {
             transcript.plan("Plan for this host", steps.iter().map(Step::description).collect());
             self.confirm(&setup.tops())?;
@@ -227,21 +229,18 @@ impl ApplySetup {
         folders.iter().flat_map(differences).for_each(|it| transcript.warn(it));
         if !self.dry_run {
             await_health(&folders, &setup.programs, SETTLING.min(self.timeout))?;
-            transcript.result(
-                "This host has the saved folders, hooks and services, and no problem of its own."
-                    .to_owned(),
-            );
+            transcript.result(success(&setup).to_owned());
         }
         Ok(())
     }
 
-    /// How each folder comes to this host, or else all that keeps the host from getting the setup.
-    fn checked_folders<'a>(
+    /// How each folder and each witness comes to this host, or else all that keeps the host from getting the setup.
+    fn checked<'a>(
         &self,
         setup: &'a HostSetup,
         tokens: &'a FolderTokens,
         flags: &'a HostFlags,
-    ) -> Result<Vec<FolderEntry<'a>>, Vec<String>> {
+    ) -> Result<(Vec<FolderEntry<'a>>, Vec<WitnessSetup>), Vec<String>> {
         let (mut folders, mut obstacles) = (Vec::<FolderEntry<'a>>::new(), Vec::new());
         for saved in &setup.folders {
             let (token, top) = (tokens.find(&saved.cluster, &saved.path), shell_path(&saved.path));
@@ -258,7 +257,14 @@ impl ApplySetup {
             }
         }
         obstacles.extend(plan::obstacles(setup, &folders));
-        if obstacles.is_empty() { Ok(folders) } else { Err(obstacles) }
+        let mut witnesses = Vec::new();
+        for saved in &setup.witnesses {
+            match saved.plan(tokens.for_witness(&saved.cluster), flags) {
+                Ok(witness) => witnesses.push(witness),
+                Err(error) => obstacles.push(format!("witness {}: {error}", saved.name)),
+            }
+        }
+        if obstacles.is_empty() { Ok((folders, witnesses)) } else { Err(obstacles) }
     }
 
     /// Other hosts can change what is in the `replicated` directories.
@@ -282,6 +288,14 @@ impl ApplySetup {
             "Nothing was changed."
         };
         Err(CliError::Cluster(text.to_owned()))
+    }
+}
+
+fn success(setup: &HostSetup) -> &'static str {
+    if setup.folders.is_empty() {
+        "This host has the saved witnesses, and each of them votes."
+    } else {
+        "This host has the saved folders, hooks and services, and no problem of its own."
     }
 }
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use pickbox_base::exit::CliError;
 use pickbox_base::installed::instance::Instance;
 use pickbox_base::text::text_input;
-use pickbox_setup::for_hosts::FolderSettings;
+use pickbox_setup::for_hosts::{FolderSettings, SavedWitness};
 use pickbox_support::terminal::shell_path;
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +30,7 @@ const HEAD: &str = "\
 #[serde(deny_unknown_fields)]
 pub(super) struct HostSetup {
     format: u32,
-    #[serde(rename = "folder")]
+    #[serde(rename = "folder", default)]
     pub(super) folders: Vec<SavedFolder>,
     #[serde(rename = "hook", default, skip_serializing_if = "Vec::is_empty")]
     pub(super) hooks: Vec<SavedHook>,
@@ -38,6 +38,8 @@ pub(super) struct HostSetup {
     pub(super) programs: Vec<SavedProgram>,
     #[serde(rename = "service", default, skip_serializing_if = "Vec::is_empty")]
     pub(super) services: Vec<SavedService>,
+    #[serde(rename = "witness", default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) witnesses: Vec<SavedWitness>,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -79,6 +81,7 @@ impl HostSetup {
             hooks: Vec::new(),
             programs: Vec::new(),
             services: Vec::new(),
+            witnesses: Vec::new(),
         }
     }
 
@@ -147,10 +150,27 @@ impl HostSetup {
             .collect()
     }
 
+    fn validate_witnesses(&self) -> Result<(), String> {
+        for (at, witness) in self.witnesses.iter().enumerate() {
+            let SavedWitness { name, cluster, port } = witness;
+            Instance::parse(Some(name)).map_err(|why| format!("witness {name}: {why}"))?;
+            let clashes =
+                |it: &&SavedWitness| it.name == *name || it.cluster == *cluster || it.port == *port;
+            if let Some(other) = self.witnesses.iter().take(at).find(clashes) {
+                return Err(format!(
+                    "the witnesses {} and {name} have the same name, cluster or port",
+                    other.name
+                ));
+            }
+        }
+        Ok(())
+    }
+
     fn validate(&self) -> Result<(), String> {
-        if self.folders.is_empty() {
+        if self.folders.is_empty() && self.witnesses.is_empty() {
             return Err("it has no folder".to_owned());
         }
+        self.validate_witnesses()?;
         for (at, folder) in self.folders.iter().enumerate() {
             let top = folder.path.display();
             folder.validate().map_err(|why| format!("folder {top}: {why}"))?;
@@ -252,6 +272,17 @@ directory = "services/notes"
         for bytes in [text.into_bytes(), windows.into_bytes(), wide, pasted.into_bytes()] {
             assert_eq!(HostSetup::parse(&bytes).unwrap(), setup);
         }
+    }
+
+    #[test]
+    fn the_setup_of_a_witness_needs_no_folder() {
+        let witness = "[[witness]]\nname = 'a'\ncluster = '00'\nport = 8001\n";
+        let parse = |rest: &str| HostSetup::parse(format!("format = 1\n{rest}").as_bytes());
+        let setup = parse(witness).unwrap();
+        assert_eq!(HostSetup::parse(setup.to_text().unwrap().as_bytes()).unwrap(), setup);
+        assert!(parse("").unwrap_err().contains("no folder"));
+        assert!(parse(&witness.repeat(2)).unwrap_err().contains("the same name"));
+        assert!(parse(&witness.replace("'a'", "'../a'")).unwrap_err().contains("letters"));
     }
 
     #[test]

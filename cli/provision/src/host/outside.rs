@@ -14,7 +14,7 @@ const VOLATILE: [&str; 6] = ["/dev", "/proc", "/run", "/sys", "/var/cache", "/va
 /// Packages install the files in these, except below `/usr/local`.
 const PACKAGED: [&str; 4] = ["/usr", "/bin", "/sbin", "/lib"];
 /// These describe one machine. Unpacked on another, they would keep it from booting, or make it a clone.
-pub(super) const OF_MACHINE: [&str; 13] = [
+pub(super) const OF_MACHINE: [&str; 14] = [
     "/etc/crypttab",
     "/etc/fstab",
     "/etc/group",
@@ -28,6 +28,7 @@ pub(super) const OF_MACHINE: [&str; 13] = [
     "/etc/ssh",
     "/var/lib/pickbox",
     "/var/lib/pickbox-mirrors",
+    "/var/lib/pickbox-witnesses",
 ];
 /// How many shells within shells are looked into.
 const DEPTH_MAX: usize = 3;

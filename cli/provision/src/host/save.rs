@@ -12,6 +12,7 @@ use pickbox_client::ask::fetch_status;
 use pickbox_client::{physical, running_daemons};
 use pickbox_hooks::readers::files_naming;
 use pickbox_hooks::registry::{HookFiles, HookRegistry};
+use pickbox_setup::for_hosts::SavedWitness;
 use pickbox_support::terminal::shell_path;
 use pickbox_types::problem_kind::ProblemKind;
 
@@ -26,8 +27,8 @@ use crate::installed_folder::InstalledFolder;
 use crate::service::{SavedService, open_directory};
 
 /// Write the setup of this host as a readable file. It has the folders with their settings, rules and snapshot
-/// schedules, the hooks and the services, but no key or token. It also lists the files outside the folders that the
-/// hooks and services need.
+/// schedules, the hooks, the services and the witnesses, but no key or token. It also lists the files outside the
+/// folders that the hooks and services need.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "save")]
 pub(super) struct SaveSetup {
@@ -122,7 +123,13 @@ fn warn(text: &str) {
 /// The setup of this host.
 fn survey() -> Result<HostSetup, CliError> {
     let (mut folders, mut services) = (Vec::new(), SavedService::all()?);
-    for folder in InstalledFolder::in_use()? {
+    let witnesses = SavedWitness::in_use()?;
+    let installed = if witnesses.is_empty() {
+        InstalledFolder::in_use()
+    } else {
+        InstalledFolder::in_use_or_none()
+    };
+    for folder in installed? {
         let unread = |_: &CliError| {
             say(format_args!(
                 "pickbox: nothing was saved, because {} cannot be read.",
@@ -181,6 +188,7 @@ fn survey() -> Result<HostSetup, CliError> {
         }
     }
     setup.services = services;
+    setup.witnesses = witnesses;
     add_programs(&mut setup);
     Ok(setup)
 }

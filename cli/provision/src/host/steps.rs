@@ -11,7 +11,7 @@ use pickbox_client::barrier::Barrier;
 use pickbox_client::progress::with_progress;
 use pickbox_hooks::registry::HookRegistry;
 use pickbox_raft_core::ids::Index;
-use pickbox_setup::for_hosts::FolderSettings;
+use pickbox_setup::for_hosts::{FolderSettings, WitnessSetup};
 use pickbox_setup::start_hook_runner;
 use pickbox_support::clock;
 use pickbox_support::terminal::{shell_path, shell_word};
@@ -25,6 +25,7 @@ use crate::service::{SavedData, SavedService, has_entries, open_directory};
 
 #[derive(Debug)]
 pub(super) enum Step<'a> {
+    Witness(&'a WitnessSetup),
     StopUnit(&'a str),
     Enter(&'a FolderEntry<'a>),
     Await(&'a FolderEntry<'a>),
@@ -47,7 +48,11 @@ fn names(hooks: &[&SavedHook]) -> String {
 
 impl Step<'_> {
     pub(super) fn changes_host(&self) -> bool {
-        !matches!(self, Self::Await(_))
+        match self {
+            Self::Await(_) => false,
+            Self::Witness(witness) => witness.changes_host(),
+            _ => true,
+        }
     }
 
     pub(super) fn title(&self) -> String {
@@ -55,6 +60,7 @@ impl Step<'_> {
             Self::StopUnit(unit) => {
                 format!("keep {unit} stopped until the files that it reads are here")
             }
+            Self::Witness(witness) => witness.title(),
             Self::Enter(folder) => entry_title(folder),
             Self::Await(folder) => format!("wait until {} is up to date", shell_path(&folder.top)),
             Self::RestoreRules(folder) => format!(
@@ -127,6 +133,7 @@ impl Step<'_> {
                 .systemctl(&["stop", unit])
                 .and_then(|_| Host::real().systemctl(&["daemon-reload"]))
                 .map(drop),
+            Self::Witness(witness) => witness.carry_out(),
             Self::Enter(folder) => folder.enter(),
             // A mirror cannot ask for the latest index. It has none at all until its first tree is whole.
             Self::Await(folder) if folder.saved.mirror => {

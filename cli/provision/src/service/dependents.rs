@@ -37,8 +37,11 @@ pub enum Departure {
 /// If writes would be lost.
 pub fn before_departure(target: &Target, node: &str, how: Departure) -> Result<(), CliError> {
     let status = fetch_status(target)?;
-    let Some(member) = status.nodes.iter().find(|it| it.node_id == node) else { return Ok(()) };
-    if how != Departure::Demoted && member.reached != Reached::No {
+    // A witness is not among the nodes. It runs nothing, but the services need its vote.
+    if let Some(member) = status.nodes.iter().find(|it| it.node_id == node)
+        && how != Departure::Demoted
+        && member.reached != Reached::No
+    {
         let own = services(&status).filter(|it| it.writer == node);
         let own: Vec<_> = own.map(|it| recorded(&status, it)).collect::<Result<_, _>>()?;
         // Nothing moves unless everything can.
@@ -57,6 +60,9 @@ pub fn before_departure(target: &Target, node: &str, how: Departure) -> Result<(
                 .move_to(to, TIMEOUT)
                 .map_err(|error| CliError::Cluster(format!("{node} stays a member: {error}")))?;
         }
+    }
+    if status.members.iter().all(|it| it.node_id != node) {
+        return Ok(());
     }
     let status =
         if services(&status).any(|it| it.writer == node) { fetch_status(target)? } else { status };

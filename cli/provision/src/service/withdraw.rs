@@ -136,7 +136,11 @@ impl Cluster {
         let voters = || self.status.nodes.iter().filter(|it| it.member == MemberRole::Voter);
         let others =
             voters().filter(|it| it.node_id != self.status.node_id && it.reached != Reached::No);
-        (others.count(), voters().count() / 2 + 1)
+        // The witness is not among the nodes.
+        let witness = self.status.witness().filter(|it| it.role == MemberRole::Voter);
+        let online = others.count() + usize::from(witness.is_some_and(|it| it.connected));
+        let all = voters().count() + usize::from(witness.is_some());
+        (online, all / 2 + 1)
     }
 
     fn outlasts_this_node(&self) -> bool {

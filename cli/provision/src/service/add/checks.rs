@@ -78,9 +78,15 @@ impl Addition {
         match self.status.members.iter().filter(|it| it.role == MemberRole::Voter).count() {
             _ if self.role != Role::First => {}
             1 => warnings.push("the cluster has one voting host. A takeover needs three.".to_owned()),
+            2 if self.status.witness().is_some() => return refuse(
+                "The cluster has a witness, but only two of its members vote, so the service would stop when either \
+                 fails. It needs two servers and the witness: `pickbox member list` shows which one is missing or does \
+                 not vote yet.".to_owned(),
+            ),
             2 => return refuse(
                 "The cluster has two voting hosts. Both are needed for a majority, so the service would stop when either \
-                 host fails. Add a third host, which need not run the service.".to_owned(),
+                 host fails. Add a third host, which need not run the service, or a witness, which stores no files: \
+                 `pickbox token create --witness`.".to_owned(),
             ),
             _ => {}
         }

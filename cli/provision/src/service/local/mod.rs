@@ -29,7 +29,7 @@ pub(super) fn service_name(word: &str) -> Result<&str, CliError> {
         "it is a template. Pass one of its instances, such as wiki@main"
     } else if name.contains('\\') {
         "systemd cannot read the settings of a name with a backslash. Give the unit a plain name"
-    } else if ["pickboxd", "pickbox-own", "pickbox-hooks", "pickbox-mirror"]
+    } else if ["pickboxd", "pickbox-own", "pickbox-hooks", "pickbox-mirror", "pickbox-witness"]
         .contains(&name.split('@').next().unwrap_or(name))
     {
         "it is a part of Pickbox"

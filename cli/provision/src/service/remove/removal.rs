@@ -34,11 +34,12 @@ impl Sight {
             Err(_) => Contact::Alone,
         };
         let records = confirmed.unwrap_or_else(|_| node.known_records());
+        let members = status.servers().map(|it| it.node_id.clone()).collect();
         let rule = status.writers.into_iter().find(|it| it.directory == directory.to_string());
         Self {
             contact,
             me: status.node_id,
-            members: status.members.into_iter().map(|it| it.node_id).collect(),
+            members,
             writer: rule.map(|it| it.writer),
             record: records.into_iter().find(|it| it.directory == *directory),
         }
