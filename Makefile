@@ -33,6 +33,8 @@ FROM ?= 9fa7bc2 ab6a817 030526e 5a7a675 b27f6bd c873e46
 RUNS ?= 1
 # 1: it also upgrades this version to one with a further level, which takes another build.
 NEXT_LEVEL ?= 1
+# 1: `make linearize`, `hammer`, `drill` and `test-wordpress` run on two servers and a witness.
+WITNESS ?= 0
 # Operations of `make linearize`.
 OPS ?= 100000
 # netns: those tests too whose nodes are on hosts of their own; root.
@@ -53,7 +55,7 @@ BIN = $(or $(CARGO_TARGET_DIR),target)/release
 BUILT = $(if $(PROGRAMS),,build)
 TESTED = PICKBOXD=$(abspath $(or $(PROGRAMS),$(BIN))/pickboxd) PICKBOX=$(abspath $(or $(PROGRAMS),$(BIN))/pickbox)
 PROGRAM = $(or $(PICKBOX),$(or $(PROGRAMS),$(BIN))/pickbox)
-DEB = $(or $(PACKAGE),$$(packaging/pack-deb $(BIN) $(dir $(BIN))dist))
+DEB = $(or $(PACKAGE),$$(packaging/pack-deb $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist))
 # These end with a list of the skipped tests. After `su`, root's PATH lacks the directories of mkfs and nft.
 LIST_SKIPS = TARGET=$@ scripts/list-skips
 CLUSTER_TESTS = PATH="$$PATH:/usr/sbin:/sbin" $(LIST_SKIPS) cargo test -p pickbox-tests --test cluster -- --ignored
@@ -231,8 +233,8 @@ test-former: $(BUILT) ## run the cluster tests of the latest release (or FROM=CO
 ##@ Long runs with real daemons
 .PHONY: hammer lone recorder bank drill linearize year
 
-hammer: $(BUILT) ## write on every node while daemons are killed (MINUTES=5 NODES=3 SEED=1); as root also network faults, and small disks with TIGHT=1
-	TIGHT=$(or $(TIGHT),0) $(TESTED) MINUTES=$(or $(MINUTES),5) \
+hammer: $(BUILT) ## write on every node while daemons are killed (MINUTES=5 NODES=3 SEED=1 WITNESS=1); as root also network faults, and small disks with TIGHT=1
+	TIGHT=$(or $(TIGHT),0) WITNESS=$(WITNESS) $(TESTED) MINUTES=$(or $(MINUTES),5) \
 	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) \
 	  HOSTS=$(or $(HOSTS),$(if $(filter 0,$(shell id -u)),netns)) \
 	  cargo run -q -p pickbox-tests --bin no-lost-writes
@@ -248,11 +250,11 @@ recorder: $(BUILT) ## compare exports of the past on four nodes with a plain dir
 bank: $(BUILT) ## transfer money in SQLite databases, with readers, moves, restores and faults that a seed draws (MINUTES=30 SEED=1)
 	$(TESTED) MINUTES=$(or $(MINUTES),30) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin sqlite-transactions
 
-drill: $(BUILT) ## root: crash, cut off and freeze the host of a service; check its data and time each takeover (ROUNDS=200 TTL=3 SEED=1)
-	$(TESTED) ROUNDS=$(or $(ROUNDS),200) TTL=$(or $(TTL),3) SEED=$(or $(SEED),1) cargo run -q -p pickbox-tests --bin service-failover
+drill: $(BUILT) ## root: crash, cut off and freeze the host of a service; check its data and time each takeover (ROUNDS=200 TTL=3 SEED=1 WITNESS=1)
+	$(TESTED) WITNESS=$(WITNESS) ROUNDS=$(or $(ROUNDS),200) TTL=$(or $(TTL),3) SEED=$(or $(SEED),1) cargo run -q -p pickbox-tests --bin service-failover
 
-linearize: $(BUILT) ## check that the file API is linearizable (OPS=100000 NODES=3 SEED=1); as root also under network faults
-	$(TESTED) OPS=$(OPS) \
+linearize: $(BUILT) ## check that the file API is linearizable (OPS=100000 NODES=3 SEED=1 WITNESS=1); as root also under network faults
+	$(TESTED) WITNESS=$(WITNESS) OPS=$(OPS) \
 	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) \
 	  HOSTS=$(or $(HOSTS),$(if $(filter 0,$(shell id -u)),netns)) \
 	  cargo run -q $(OPTIMISED) -p pickbox-tests --bin linearize
@@ -278,8 +280,8 @@ test-containers: $(BUILT) ## run the compose file and the Ansible role, and wipe
 test-manual: $(if $(PACKAGE),,build) ## run the guide and the manual's other transcripts on Debian containers (T=guide; RECORD=1 writes their output into the pages); needs root
 	RECORD=$(RECORD) tests/system/manual "$(DEB)" $(dir $(BIN))manual $(T)
 
-test-wordpress: $(if $(PACKAGE),,build) ## follow examples/wordpress/README.md on three Debian containers, and live through a month of work and faults (SEED=1 DAYS=60 EVENTS=reboot); needs root
-	SEED=$(SEED) DAYS=$(DAYS) tests/system/wordpress "$(DEB)" $(dir $(BIN))wordpress $(EVENTS)
+test-wordpress: $(if $(PACKAGE)$(PROGRAMS),,build) ## follow examples/wordpress/README.md on three Debian containers, and live through a month of work and faults (SEED=1 DAYS=60 EVENTS=reboot WITNESS=1); needs root
+	SEED=$(SEED) DAYS=$(DAYS) WITNESS=$(WITNESS) tests/system/wordpress "$(DEB)" $(dir $(BIN))wordpress$(if $(filter 1,$(WITNESS)),-witness) $(EVENTS)
 
 test-wordpress-balanced: $(if $(PACKAGE),,build) ## follow examples/wordpress/balanced.md on four Debian containers under requests; needs root
 	tests/system/wordpress-balanced "$(DEB)" $(dir $(BIN))wordpress-balanced
@@ -290,6 +292,10 @@ test-service: $(if $(PACKAGE),,build) ## follow docs/reference/failover.md with 
 .PHONY: test-leaving
 test-leaving: $(if $(PACKAGE),,build) ## retire all hosts of a cluster on Debian containers, and remove the package; needs root
 	tests/system/leaving "$(DEB)" $(dir $(BIN))leaving
+
+.PHONY: test-witness
+test-witness: $(if $(PACKAGE)$(PROGRAMS),,build) ## set up two servers and a witness on Debian containers, and reboot and replace each; needs root
+	tests/system/witness "$(or $(PACKAGE),$$(packaging/pack-deb $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist))" $(dir $(BIN))witness
 
 .PHONY: test-going-back
 test-going-back: $(if $(PACKAGE),,build) ## upgrade Debian containers with a service, a hook and a mirror from the latest release (or FROM=COMMIT), and go back; needs root
@@ -328,9 +334,9 @@ test-kernel: $(BUILT) ## run the short cluster test on Debian's kernel (6.1 on D
 	tests/system/kernel $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))kernel $(T)
 
 ##@ Benchmarks
-.PHONY: bench bench-ageing bench-bursts bench-busy bench-catch-up bench-copies bench-costly bench-cuts bench-growth bench-holds bench-hooks bench-links bench-mirrors bench-nodes bench-past bench-scan bench-transfers
+.PHONY: bench bench-ageing bench-bursts bench-busy bench-catch-up bench-copies bench-costly bench-cuts bench-growth bench-holds bench-hooks bench-links bench-mirrors bench-nodes bench-past bench-scan bench-transfers bench-witness
 
-bench: build ## run the benchmarks, some minutes; every bench target but bench-ageing and bench-cuts takes AGAINST=COMMIT ROUNDS=3
+bench: build ## run the benchmarks, some minutes; every bench target but bench-ageing, bench-cuts and bench-witness takes AGAINST=COMMIT ROUNDS=3
 	$(BENCH)
 
 bench-ageing: $(if $(PICKBOX),,$(BUILT)) ## measure whether the cuts of a PostgreSQL stay quick, and check its past (FS="xfs ext4 btrfs" MINUTES= MB=2000); needs root, 20 GB and two hours
@@ -383,6 +389,10 @@ bench-scan: build ## measure the start with many files (FILES=1000000 DIRS=10000
 
 bench-transfers: build ## measure edits, copies and rotations of large files (BIG_MIB=1024); needs 18 GB
 	$(BENCH) transfers
+
+bench-witness: $(BUILT) ## measure a witness's memory, its writes beside PostgreSQL, and an edit while it is far away (ONLY=edit,writes,memory MINUTES=5 FILES=1000000); needs root and 10 GB
+	scripts/setup ip nsenter python3 mkfs.ext4 pgbench=postgresql
+	$(TESTED) MINUTES=$(or $(MINUTES),5) cargo run -q -p pickbox-tests --bin bench -- witness
 
 ##@ Packages (packaging/)
 .PHONY: dist deb rpm image
