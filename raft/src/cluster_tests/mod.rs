@@ -24,6 +24,7 @@ mod hang;
 mod identity;
 mod measure;
 pub(crate) mod rig;
+mod witness;
 
 /// checklist 15: a single voter leads at once and commits alone.
 #[test]

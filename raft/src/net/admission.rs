@@ -173,6 +173,24 @@ mod tests {
         assert_eq!(decide(&again, KEY, false, at(0)), refused, "a name without its key");
     }
 
+    #[test]
+    fn a_token_admits_only_the_kind_of_member_that_it_was_made_for() {
+        let exporter = [5; 32];
+        for is_for_witness in [false, true] {
+            let known = token();
+            let mut members = trust(&known).newest().members.clone();
+            if is_for_witness {
+                members.tokens[0].issued_by = NodeId::new(1).as_witness();
+            }
+            for is_witness in [false, true] {
+                let request = JoinRequest { is_witness, ..request(Some(&known), &exporter) };
+                let applicant = Applicant { request: &request, key: KEY, is_own: false, exporter };
+                let found = authorize(&everywhere(&members), CLUSTER, &applicant, Duration::ZERO);
+                assert_eq!(found.is_ok(), is_witness == is_for_witness);
+            }
+        }
+    }
+
     /// fault 93: a node that needs no token uses up the one that it presents, if it has the secret.
     #[test]
     fn a_token_counts_even_if_it_is_not_needed() {
