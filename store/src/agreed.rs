@@ -28,6 +28,7 @@ mod create;
 pub(crate) mod cut;
 pub(crate) mod directory_cache;
 mod directory_times;
+mod fall_back;
 mod fence;
 mod git_index;
 pub mod level;
@@ -141,6 +142,8 @@ pub(crate) fn refuse<T>(refusal: Refusal) -> Result<T, Stop> {
 
 #[cfg(test)]
 mod cut_tests;
+#[cfg(test)]
+mod fall_back_tests;
 #[cfg(test)]
 mod later_levels;
 #[cfg(test)]

@@ -83,6 +83,9 @@ fn parse_change(json: &[u8]) -> Result<ServiceChange, Refusal> {
         ServiceAction::Attributes(_) => {
             Err(bad("only the daemon reports the attributes of a service"))
         }
+        ServiceAction::FallBack(Some(_)) => {
+            Err(bad("only the daemon chooses the cut to which a service returns"))
+        }
         _ => Ok(change),
     }
 }
@@ -165,6 +168,11 @@ pub(crate) fn refusal(reason: ServiceRefusal) -> Refusal {
         ServiceRefusal::NotRunning => (
             Code::Blocked,
             "the service is moving, or no host runs it: try again when `pickbox service list` shows it on a host",
+        ),
+        ServiceRefusal::CutOutdated => (
+            Code::Blocked,
+            "the service was not returned to an earlier cut, because its state has changed meanwhile: check \
+             `pickbox status`, and run the command again if that still advises it",
         ),
         ServiceRefusal::Removed => (
             Code::Blocked,

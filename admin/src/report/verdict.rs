@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::advice::Adviser;
 use crate::report::node_report::NodeReport;
-use crate::report::problems::{Problem, ProblemKind, is_explained, of_hook, of_members};
+use crate::report::problems::{
+    Problem, ProblemKind, explain_stranded, is_explained, of_hook, of_members,
+};
 use crate::report::status::{Role, StatusReport};
 
 /// The answer to "is everything well?".
@@ -72,6 +74,7 @@ impl StatusReport {
             of_services.retain(|it| !is_explained(it, &further));
             [of_members, of_services, of_data, further].concat()
         };
+        explain_stranded(&mut self);
         self.verdict = ClusterVerdict::of(self.reasons.iter().map(|problem| problem.kind));
         self.upgrade = self.upgrade_words();
         // Not every client may know the path of the folder.

@@ -15,7 +15,7 @@ use pickbox_types::name::{Name, RelPath};
 use pickbox_types::op::{Change, Note, Op, Outcome, Refusal};
 use pickbox_types::record::{Body, FileId, Record};
 use pickbox_types::rules::RuleSet;
-use pickbox_types::services::TurnEnd;
+use pickbox_types::services::{ServiceAction, ServiceChange, TurnEnd};
 use pickbox_types::time::Time;
 use pickbox_types::writers::Fences;
 use redb::ReadableTable;
@@ -144,6 +144,10 @@ impl<'a, 't> Namespace<'a, 't> {
                 Ok(Outcome::Nothing)
             }
             Op::Mirror(change) => Ok(Outcome::Mirrors(self.change_mirrors(change)?)),
+            Op::Service(ServiceChange {
+                directory,
+                action: ServiceAction::FallBack(Some(cut)),
+            }) => self.fall_back(directory, *cut),
             Op::Service(change) => Ok(self.change_service(change)),
             Op::Hooks(change) => Ok(self.change_roster(change)),
             Op::Alerts(change) => Ok(self.change_alerts(change)),

@@ -100,6 +100,8 @@ struct Usage {
     candidates: VecDeque<(ContentId, u64)>,
     /// While objects are chosen for removal: those that are too new for the index by which they are chosen.
     spared: Option<HashSet<ContentId>>,
+    /// The contents of the cuts to which services may have to return.
+    whole_cuts: HashSet<ContentId>,
     /// Whether the committed index has all entries that the former run applied.
     is_caught_up: bool,
     limit: Allowance,
@@ -140,6 +142,7 @@ impl Usage {
 
     fn spares(&self, content: ContentId) -> bool {
         self.exempt.contains(content)
+            || self.whole_cuts.contains(&content)
             || self.spared.as_ref().is_some_and(|spared| spared.contains(&content))
     }
 }
@@ -234,6 +237,7 @@ impl HistoryStore {
             exempt: exempt::ExemptObjects::default(),
             candidates: VecDeque::new(),
             spared: None,
+            whole_cuts: HashSet::new(),
             is_caught_up: false,
             limit: Allowance::ALL,
             ending: Vec::new(),
@@ -396,6 +400,12 @@ impl HistoryStore {
     pub(crate) fn claims(&self, index: &Reader) -> Result<Claims, IndexError> {
         let ending = self.usage().ending.clone();
         Ok(index.claims()?.without(&ending))
+    }
+
+    /// Keeps these contents, in place of those of the last call. They complete the only cuts on which some services could
+    /// still start.
+    pub(crate) fn keep_whole_cuts(&self, contents: HashSet<ContentId>) {
+        self.usage().whole_cuts = contents;
     }
 
     /// Whether objects wait for [`Self::settle`].

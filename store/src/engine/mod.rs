@@ -58,6 +58,7 @@
 //! | `mounts` | finds the mounts that hide files or show old versions |
 //! | `local_attributes` | finds the attributes that a move of a service would drop |
 //! | `lost_turns` | records the directory of a service that this host has lost in a takeover |
+//! | `whole_cuts` | finds the newest cut of a service that this host has whole, if no reachable host has the last one |
 //!
 //! # Waiting
 //!
@@ -129,6 +130,8 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod uneven_rows;
+mod whole_cuts;
+mod whole_cuts_adapter;
 mod writers;
 
 pub use self::clients::content_reads::CAT_PIECE_BYTES;

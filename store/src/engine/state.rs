@@ -31,6 +31,7 @@ use crate::engine::ports::Outgoing;
 use crate::engine::rows::Rows;
 use crate::engine::scrub::Scrubs;
 use crate::engine::sightings::Sightings;
+use crate::engine::whole_cuts::StrandedServices;
 use crate::engine::writers::Writers;
 use crate::index::IndexDb;
 use crate::placed::LocalId;
@@ -90,6 +91,8 @@ pub struct Engine {
     pub(super) service_attributes: ServiceAttributes,
     /// The directories of services as this host had them when it lost them in a takeover.
     pub(super) lost_turns: LostTurns,
+    /// The services whose last cut no reachable host has.
+    pub(super) stranded_services: StrandedServices,
     pub(super) cuts: Cuts,
     pub(super) mounts: Mounts,
     /// Wakes the engine when a job on another thread has ended.

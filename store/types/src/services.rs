@@ -14,6 +14,7 @@ mod settings;
 mod takeover;
 #[cfg(test)]
 mod tests;
+mod whole_cut;
 
 use std::collections::BTreeMap;
 
@@ -46,6 +47,7 @@ pub use self::settings::{
     SettingsFinding, SettingsHints, SettingsReports,
 };
 pub use self::takeover::Takeover;
+pub use self::whole_cut::{WholeCut, stays_inside};
 
 /// The most services that `pickbox service add` puts into one folder.
 pub const SERVICES_MAX: usize = 100;
@@ -278,6 +280,13 @@ impl Services {
         // Only a longer number needs more room.
         if former.map(u64::checked_ilog2) != Some(wall_ms.checked_ilog2()) {
             self.trim();
+        }
+    }
+
+    /// A service has returned to the cut of this time, so the later ones no longer count as having survived.
+    pub fn note_fall_back(&mut self, directory: &RelPath, wall_ms: u64) {
+        for turn in self.1.get_mut(directory).into_iter().flat_map(|it| &mut it.turns) {
+            turn.last_cut_ms = turn.last_cut_ms.map(|ms| ms.min(wall_ms));
         }
     }
 

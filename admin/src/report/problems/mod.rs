@@ -10,6 +10,7 @@ mod members;
 mod mirrors;
 mod services;
 mod settings;
+mod stranded;
 mod summary;
 
 use std::fmt;
@@ -24,6 +25,7 @@ pub use self::mirrors::of_mirrors;
 pub use self::services::of_supervisors;
 pub(super) use self::services::{is_explained, of_absent_host, of_service};
 pub use self::settings::{difference_words, trees_words};
+pub(super) use self::stranded::explain_stranded;
 
 /// Something that needs attention. Daemons up to 0.3.0 send only the first three fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,12 +11,14 @@ use pickbox_client::SharedFlags;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::services::{change_service, fetch_listed, fetch_service};
 use pickbox_support::clock;
-use pickbox_support::terminal::shell_word;
+use pickbox_support::terminal::{escaped, shell_word};
+use pickbox_types::node_status::NodeStatus;
 use pickbox_types::requests::Freshness;
 use pickbox_types::services::{
     MoveFailure, ServiceAction, ServiceDetails, ServiceOrder, ServiceRecord, Turn, TurnEnd,
     TurnPhase,
 };
+use pickbox_types::writers::WriterStatus;
 
 use super::failed_turn;
 use super::lookup::{FoundService, find};
@@ -63,6 +65,8 @@ pub(super) struct StopService {
 }
 
 /// Start a stopped service, on its last host if possible. This also clears the problems about hosts on which it failed.
+/// If `pickbox status` says that no reachable host has its last cut, it goes on from the newest cut that this host has
+/// whole, without the later changes.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "start")]
 pub(super) struct StartService {
@@ -97,6 +101,7 @@ impl StartService {
         if self.force {
             service.order(ServiceAction::Restored)?;
         }
+        service.fall_back_if_stranded()?;
         show(&service.start(self.timeout)?, shared)
     }
 }
@@ -142,6 +147,28 @@ impl FoundService {
             ))),
             None => Ok(record),
         }
+    }
+
+    /// Returns the service to an earlier cut, if the status of this host advises that. Only the admin's own command may
+    /// accept this loss, so it is no part of [`Self::start`].
+    fn fall_back_if_stranded(&self) -> Result<(), CliError> {
+        // Without a status, a stranded service merely stays down, and any other must still start.
+        let Ok(report) = fetch_status(self.session.target()) else { return Ok(()) };
+        let directory = WriterStatus::directory_text(&self.record.directory);
+        let directory = escaped(&directory);
+        let own = report.nodes.iter().find(|it| it.node_id == report.node_id);
+        let alarms = own.and_then(|it| it.vitals.as_ref()).map(NodeStatus::alarms);
+        if !alarms.iter().flatten().any(|it| it.stranded_directory() == Some(&*directory)) {
+            return Ok(());
+        }
+        self.order(ServiceAction::FallBack(None))?;
+        let name = shell_word(self.record.label());
+        say(format_args!(
+            "Warning: no reachable host has the last cut of {name}, so it goes on from the newest cut that {} has \
+             whole. If a host returns with the last cut, `pickbox export {name} --at @{} --to DIR` gets its data.",
+            report.node_id, report.applied_index
+        ));
+        Ok(())
     }
 
     /// Starts the service, and waits until it runs.

@@ -49,8 +49,9 @@ impl HistoryStore {
             return false;
         }
         let is_recent = self.usage().recent.contains_key(&content);
+        let is_needed = self.usage().whole_cuts.contains(&content);
         let moved = self.remove_object(content, |dir, object| {
-            let may_go = !is_recent && dir.is_unshared(object) && is_free();
+            let may_go = !is_recent && !is_needed && dir.is_unshared(object) && is_free();
             if may_go {
                 dir.rename_no_replace(object, to, name)?;
                 // Else a power outage could leave other bytes under this hash.

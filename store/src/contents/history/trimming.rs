@@ -97,9 +97,13 @@ impl HistoryStore {
             of_cuts.insert(claim.content);
             Ok(())
         })?;
+        let whole_cuts = self.usage().whole_cuts.clone();
         let need_of = |version| {
             Ok::<_, IndexError>(
-                if claims.is_current_in_service(version)? || claims.is_pinned(version)? {
+                if whole_cuts.contains(&version)
+                    || claims.is_current_in_service(version)?
+                    || claims.is_pinned(version)?
+                {
                     Need::Required
                 } else if of_cuts.contains(&version) {
                     Need::Cut

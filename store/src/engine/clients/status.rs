@@ -145,6 +145,8 @@ impl Engine {
         alarms.extend(self.undecodable_alarm());
         // Changes were undone here, because another host is the writer of their directory.
         alarms.extend(self.set_aside_alarm());
+        // No reachable host has the last cut of a service.
+        alarms.extend(self.stranded_alarms());
         // Cuts include open files in spite of a rule `open=skip`.
         alarms.extend(self.overridden_rule_alarm());
         // This host runs a service whose directory is not replicated, as when it is ignored.

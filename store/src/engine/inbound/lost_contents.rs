@@ -4,7 +4,8 @@
 //! one of them replicated it, and the deletion then does not take effect in the log. A node that waits for the content
 //! would wait for ever. So it asks all members, at least twice. Each has to answer each time, so a host that is down
 //! puts the verdict off. When no member has the content, an older version here becomes the current one; if there is
-//! none, the file is deleted from the log.
+//! none, the file is deleted from the log. The files of a service with cuts are left out: only the admin lets those fall
+//! back, and all together (`whole_cuts.rs`).
 //!
 //! A wrong verdict destroys data. So wherever a node is in doubt, it answers that it has the content, or not at all.
 
@@ -15,6 +16,7 @@ use pickbox_types::content_id::ContentId;
 use pickbox_types::op::Op;
 use pickbox_types::record::{FileId, Record};
 use pickbox_types::requests::{Freshness, Query, Request};
+use pickbox_types::writers::Reach;
 
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
 use crate::engine::fatal::Fatal;
@@ -44,9 +46,14 @@ impl Engine {
         }
         self.inbound.content_search.next_ms = self.clock.now_ms + ASK_MS;
         // These are the contents whose fetch has found no reachable node that has them.
-        let missing: Vec<_> = self.contents.transfers.missing().collect();
+        let mut missing = Vec::new();
+        for content in self.contents.transfers.missing() {
+            missing.push((self.services_waiting_for(content)?.is_empty(), content));
+        }
+        // Those of services come first. Many others could fill the request, and keep a service down without a word.
+        missing.sort_unstable();
         let mut contents = BTreeSet::new();
-        for content in missing {
+        for (_, content) in missing {
             // Only a content that keeps a file from being placed is worth it, and this node is a member to ask too.
             if contents.len() < CONTENTS_MAX
                 && self.inbound.stuck.wants(content)
@@ -94,6 +101,16 @@ impl Engine {
         contents: Vec<ContentId>,
     ) {
         self.inbound.content_search.answer(from, number, &contents.into_iter().collect());
+    }
+
+    /// The contents that none of the members that answer has. There are none while this node cannot know what it has.
+    pub(in crate::engine) fn unavailable_contents(&self) -> impl Iterator<Item = ContentId> {
+        self.inbound.content_search.unavailable().filter(|_| self.knows_contents())
+    }
+
+    /// The members that have not answered the last search.
+    pub(in crate::engine) fn absent_members(&self) -> impl Iterator<Item = NodeId> {
+        self.inbound.content_search.absent()
     }
 
     /// Whether this node knows all that its disk holds. Before the first scan has ended and the files that were there
@@ -154,6 +171,9 @@ impl Engine {
                 if content_of(Some(&record)) != Some(content) {
                     continue;
                 }
+                if !self.may_fall_back_alone(id)? {
+                    continue;
+                }
                 let goes_on = self.keep_local_version(id)?;
                 // This node has no older version. Another one may, and gets time to propose it before the file is
                 // deleted.
@@ -177,6 +197,17 @@ impl Engine {
             );
         }
         Ok(())
+    }
+
+    /// Whether this node may revert or delete a single file.
+    fn may_fall_back_alone(&self, id: FileId) -> Result<bool, Fatal> {
+        Ok(self.index.path_of(id)?.is_none_or(|path| {
+            // The other files of the service would stay as a later cut has them, a state that it never had.
+            !self.index.services().has_cuts_above(&path)
+                // The log would refuse the change, and the sound file here would be set aside as a foreign edit. The
+                // writer of the directory decides.
+                && self.writers.fence_at(&path, Reach::Entry).is_none()
+        }))
     }
 
     /// Proposes to delete a file whose content is lost. The deletion names the lost version, so a newer one wins over

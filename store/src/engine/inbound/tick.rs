@@ -22,6 +22,7 @@ impl Engine {
         }
         // A file would wait for ever for a content that no member has.
         self.search_contents()?;
+        self.follow_stranded_services()?;
         // The sweep visits only rows, so files in quarantine that have lost theirs get new ones first.
         self.claim_files()?;
         // An edit that a rename took from its path is remembered until its program has closed the file, so that each of
@@ -39,6 +40,7 @@ impl Engine {
         // be an edit. The results of writes on other threads have to be collected too. Rows in quarantine and open
         // looks are pending work, which asks for ticks itself (`Pending::waits_for_time`).
         let is_polling = !self.inbound.stuck.is_empty()
+            || !self.stranded_services.is_empty()
             || self.inbound.rowless_count() > 0
             || !self.inbound.database_writes.is_empty()
             || !self.inbound.patch_writes.is_empty();

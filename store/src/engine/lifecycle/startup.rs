@@ -165,6 +165,7 @@ impl Engine {
             writers: crate::engine::writers::Writers::default(),
             lags: crate::engine::lag::Lags::default(),
             lost_turns: crate::engine::lost_turns::LostTurns::default(),
+            stranded_services: crate::engine::whole_cuts::StrandedServices::new(),
             service_attributes: crate::engine::local_attributes_adapter::ServiceAttributes::default(
             ),
             cuts: Cuts::default(),

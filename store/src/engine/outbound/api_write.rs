@@ -8,7 +8,7 @@ use pickbox_types::locks::LockOp;
 use pickbox_types::name::RelPath;
 use pickbox_types::op::{self, Op};
 use pickbox_types::requests::{Answer, Request};
-use pickbox_types::services::SERVICE_NAME_BYTES_MAX;
+use pickbox_types::services::{SERVICE_NAME_BYTES_MAX, ServiceAction};
 use pickbox_types::snapshots::SNAPSHOT_NAME_BYTES_MAX;
 
 use crate::contents::Ticket;
@@ -82,9 +82,12 @@ impl ApiWrite {
     }
 
     /// Whether it takes a lock. The position of its entry becomes the lock's token, so one entry can have only one such
-    /// write.
+    /// write. The return of a service to an earlier cut uses that position as the token of a turn, and so counts too.
     pub(in crate::engine) fn takes_lock(&self) -> bool {
-        matches!(self.op, Op::Lock(LockOp::Take { .. }))
+        match &self.op {
+            Op::Service(change) => matches!(change.action, ServiceAction::FallBack(_)),
+            op => matches!(op, Op::Lock(LockOp::Take { .. })),
+        }
     }
 
     /// Whether it renews or releases a lock. Such a write is accepted even during a pause: a running command would lose

@@ -74,6 +74,7 @@ mod swaps_under_kills;
 mod symlink_races;
 mod tools;
 mod versions;
+mod whole_cuts;
 mod work_files;
 mod writers;
 mod xattrs;

@@ -34,6 +34,9 @@ impl Engine {
         match request.query.clone() {
             Query::ChangeService(change) => match self.local_service_refusal(&change)? {
                 Some(refusal) => (request.reply)(Answer::ServiceRefused(refusal)),
+                None if matches!(change.action, ServiceAction::FallBack(_)) => {
+                    self.fall_back_request(request, change.directory)?;
+                }
                 None => self.take_write(ApiWrite::new(request, Op::Service(change))),
             },
             _ => (request.reply)(Answer::Services(self.index.services().listed())),

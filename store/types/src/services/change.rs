@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     AttributeFinding, HostCondition, HostTrouble, MaintenanceStep, MoveFailure, Notice,
-    ServiceParts, SettingsFinding, TurnEnd,
+    ServiceParts, SettingsFinding, TurnEnd, WholeCut,
 };
 use crate::cuts::CutMode;
 use crate::level::Level;
@@ -69,6 +69,9 @@ pub enum ServiceAction {
     Maintain(MaintenanceStep),
     /// The `--settings` that this host has.
     Settings(Box<SettingsFinding>),
+    /// No reachable host has its last cut: its directory returns to the newest one that this host has whole, and this
+    /// host becomes its writer. A client passes `None`, and the daemon names the cut.
+    FallBack(Option<WholeCut>),
 }
 
 impl ServiceAction {
@@ -76,7 +79,9 @@ impl ServiceAction {
     #[must_use]
     pub fn level(&self) -> Level {
         match self {
-            Self::Attributes(_) | Self::Maintain(_) | Self::Settings(_) => Level::UPKEEP,
+            Self::Attributes(_) | Self::Maintain(_) | Self::Settings(_) | Self::FallBack(_) => {
+                Level::UPKEEP
+            }
             Self::Define(_) | Self::Notice(_) | Self::Condition(_) => Level::DEFAULTS,
             _ => Level::SERVICES,
         }
@@ -142,4 +147,6 @@ pub enum ServiceRefusal {
     Removed,
     /// Its rule `writer` cannot be changed.
     Rule(RuleRefusal),
+    /// Its state has changed since the cut was chosen to which it should return.
+    CutOutdated,
 }

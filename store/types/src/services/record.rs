@@ -497,6 +497,8 @@ impl ServiceRecord {
                 | ServiceAction::Attributes(_),
                 _,
             ) => {}
+            // One that names its cut changes files, and does not come here.
+            (ServiceAction::FallBack(_), _) => return Err(ServiceRefusal::CutOutdated),
             (ServiceAction::Leave, _) => self.forget_host(entry.node),
             (ServiceAction::Forget(node), _) => self.forget_host(node),
             (ServiceAction::NoReaders(true), _) => {
