@@ -1,3 +1,5 @@
 //! A cluster of two: `docs/reference/two-servers.md`.
 
 mod pairs;
+mod promoted;
+mod reports;
