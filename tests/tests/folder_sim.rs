@@ -3,7 +3,7 @@
 //! `FOLDER_SEEDS` seeds (from `FOLDER_FIRST`) of `FOLDER_STEPS` steps each; or one `FOLDER_SEED`, told
 //! step by step, and with `FOLDER_ROWS=1` row by row. With `FOLDER_MINUTES` it goes on with further seeds for so long,
 //! also after a failure. The output counts how often each request, excuse and reason to wait was reached.
-//! `FOLDER_WITH=PowerCuts` passes over the seeds without that feature.
+//! `FOLDER_WITH=PowerCuts` passes over the seeds without that feature. Only seeds from 1,000,000,000 on have a `Witness`.
 //!
 //! `FOLDER_PRINTS=1` prints a hash of all that happened in each seed, and its counts. A change that only moves code leaves
 //! these lines as they are.
@@ -14,9 +14,10 @@ mod tests {
 
     use pickbox_support::clock;
     use pickbox_tests::folder_sim::{
-        Failure, LocalFile, Options, Report, Tally, UserChange, WriterDisk, act_at_each_call,
-        act_at_each_call_of_placing, has_feature, ignore_before_placing, kill_at_each_call,
-        lose_state_at_each_call, recover_without_last_entry, run,
+        FIRST_WITNESS_SEED, Failure, LocalFile, Options, Report, Tally, UserChange, WriterDisk,
+        act_at_each_call, act_at_each_call_of_placing, has_feature, ignore_before_placing,
+        kill_at_each_call, lose_state_at_each_call, recover_without_last_entry, run,
+        run_witness_trials,
     };
     use pickbox_types::record::Body;
 
@@ -98,7 +99,9 @@ mod tests {
         assert_eq!(sum.tally.unlisted(), [""; 0]);
         assert!(sum.in_between > 0, "no user ever acted in the middle of a step");
         if next - first >= SEEDS_FOR_ALL && std::env::var("FOLDER_WITH").is_err() {
-            assert_eq!(sum.tally.never_drawn(), [""; 0], "these were never drawn");
+            let mut missing = sum.tally.never_drawn();
+            missing.retain(|kind| first >= FIRST_WITNESS_SEED || !kind.starts_with("witness: "));
+            assert_eq!(missing, [""; 0], "these were never drawn");
         } else {
             println!("the check of what was never drawn needs {SEEDS_FOR_ALL} unfiltered seeds");
         }
@@ -140,6 +143,39 @@ mod tests {
             let report = run(Options { seed, steps: 10 });
             tally.add(
                 &report.unwrap_or_else(|failure| panic!("{failure}, with FOLDER_STEPS=10")).tally,
+            );
+            if wanted.iter().all(|kind| tally.of(kind) > 0) {
+                return;
+            }
+        }
+        panic!("not all of {wanted:?} were drawn:\n{tally}");
+    }
+
+    /// While the status is `OK`, any one of two servers and their witness can fail: see `folder_sim/witness/trial.rs` and
+    /// `folder_sim/services/survival.rs`.
+    #[test]
+    fn beside_a_witness_any_one_machine_may_fail_while_the_status_is_ok() {
+        let mut tally = Tally::default();
+        let wanted = [
+            "witness: a content is committed with one holder",
+            "witness: a proposal has too few holders",
+            "witness: a return is interrupted before the sync",
+            "witness: judged: OK, and the server that was alone is lost",
+            "witness: judged: the survivors lose their power too",
+            "witness: judged: the surviving standby starts on a whole cut",
+            "witness: judged: a service falls back to a whole cut",
+        ];
+        // The first of these is short, and draws it all.
+        let seeds = FIRST_WITNESS_SEED + 213..FIRST_WITNESS_SEED + SEEDS_FOR_ALL;
+        // The other features only make a seed take longer.
+        let features = [("Witness", true), ("Cuts", true), ("Care", false), ("FewWatches", false)];
+        let fits =
+            |seed: &u64| features.iter().all(|(name, is_on)| has_feature(*seed, name) == *is_on);
+        for seed in seeds.filter(fits) {
+            tally.add(
+                &run_witness_trials(seed)
+                    .unwrap_or_else(|failure| panic!("{failure}, in its trials alone"))
+                    .tally,
             );
             if wanted.iter().all(|kind| tally.of(kind) > 0) {
                 return;

@@ -69,7 +69,9 @@ impl Conditions {
     pub(super) fn draw(random: &mut Random, features: &Features) -> Self {
         let editions = &level::EDITIONS[..level::EDITIONS.len() - 1];
         let former = random.pick(editions).map_or(Level::FIRST, |edition| edition.level);
-        let level = if random.per_mille(FORMER_LEVEL) { former } else { level::NEWEST };
+        // No former release knows a witness.
+        let is_former = random.per_mille(FORMER_LEVEL) && !features.has(Feature::Witness);
+        let level = if is_former { former } else { level::NEWEST };
         let has_kills = features.has(Feature::Kills) || features.has(Feature::PowerCuts);
         Self {
             users: random.pick(&[0, 0, 2, 10, 40]).unwrap_or(0),

@@ -87,6 +87,8 @@ pub(super) enum Feature {
     LostMessages,
     /// Inotify watches only some directories.
     FewWatches,
+    /// The cluster begins with two servers and a witness.
+    Witness,
 }
 
 /// Each feature that is no fault, and in how many of a thousand seeds it is on.
@@ -153,6 +155,15 @@ const HOOKS: u64 = 200;
 /// Of a thousand seeds with owners, so many change their accounts.
 const ACCOUNTS: u64 = 500;
 
+/// No lower seed has a witness, so those keep their stories. The search of new seeds begins above it.
+pub const FIRST_WITNESS_SEED: u64 = 1_000_000_000;
+/// Of a thousand seeds from there on, so many have a witness.
+const WITNESS: u64 = 200;
+/// Of a thousand seeds with a witness, so many have a service.
+const SERVICES_BESIDE_WITNESS: u64 = 500;
+/// And so many have recoveries, beyond those that draw them as a fault.
+const RECOVERY_BESIDE_WITNESS: u64 = 150;
+
 /// The features of one seed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Features(BTreeSet<Feature>);
@@ -163,7 +174,7 @@ impl Features {
         Self([feature].into())
     }
 
-    pub(super) fn draw(random: &mut Random) -> Self {
+    pub(super) fn draw(&mut self, random: &mut Random) {
         let [features, mut faults] = [CHANCES.as_slice(), &FAULTS].map(|all| {
             let on = all.iter().filter(|(_, chance)| random.per_mille(*chance));
             on.map(|(feature, _)| *feature).collect::<Vec<_>>()
@@ -173,12 +184,16 @@ impl Features {
                 faults.swap_remove(random.below(faults.len()));
             }
         }
-        Self(features.into_iter().chain(faults).collect())
+        self.0.extend(features.into_iter().chain(faults));
     }
 
     /// Draws [`Feature::Services`] from numbers of its own, so a seed runs the same up to that trial with and without it.
     pub(super) fn draw_services(&mut self, seed: u64, level: Level) {
-        let chance = if level == Level::UNTRACK { SERVICES_BEFORE_RECORDS } else { SERVICES };
+        let chance = match level {
+            _ if self.has(Feature::Witness) => SERVICES_BESIDE_WITNESS,
+            Level::UNTRACK => SERVICES_BEFORE_RECORDS,
+            _ => SERVICES,
+        };
         let mut random = Random::new(seed ^ 0x5e71_1ce5);
         if random.per_mille(chance) {
             self.0.insert(Feature::Services);
@@ -201,6 +216,17 @@ impl Features {
     pub(super) fn draw_hooks(&mut self, seed: u64) {
         if Random::new(seed ^ 0x0004_00c5).per_mille(HOOKS) {
             self.0.insert(Feature::Hooks);
+        }
+    }
+
+    /// Draws [`Feature::Witness`] likewise.
+    pub(super) fn draw_witness(&mut self, seed: u64) {
+        let mut random = Random::new(seed ^ 0x0317_7e55);
+        if seed >= FIRST_WITNESS_SEED && random.per_mille(WITNESS) {
+            self.0.insert(Feature::Witness);
+            if random.per_mille(RECOVERY_BESIDE_WITNESS) {
+                self.0.insert(Feature::Recovery);
+            }
         }
     }
 

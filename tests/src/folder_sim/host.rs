@@ -35,8 +35,10 @@ use pickbox_watch::simulated::Steps;
 use self::patch_link::PatchLink;
 use self::worker::Worker;
 use super::between::Between;
+use super::features::Feature;
 use super::old_disks::DiskSnapshot;
 use super::people::{People, Shared, Written, lock};
+use super::replicated_log::length_at;
 use super::said;
 
 /// Sightings that the watcher may be ahead.
@@ -62,6 +64,10 @@ pub(super) struct Up {
     pub(super) needs_state_us: Option<u64>,
     /// The events that wait while the disk is full.
     held_back: VecDeque<Event>,
+    /// The servers without which its node goes on, as far as the engine was told.
+    pub(super) left_out: Vec<NodeId>,
+    /// The number of entries that the engine has last reported as placed.
+    pub(super) reported_placed: usize,
     started_us: u64,
     life: u64,
 }
@@ -73,7 +79,17 @@ const FULL_LEFT_BYTES: u64 = 12 << 20;
 /// The most waiting requests that the watcher gets one by one.
 const SINGLE_ASKS_MAX: usize = 256;
 
+/// The direction in which a cut link still works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Leak {
+    /// The host gets entries and messages.
+    Hears,
+    /// Its proposals and messages arrive.
+    Speaks,
+}
+
 /// One node.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Host {
     pub(super) at: usize,
     /// Its number as a member, which changes when it is admitted anew.
@@ -88,6 +104,10 @@ pub(super) struct Host {
     pub(super) existing_files: ExistingFilesPolicy,
     /// Whether neither the log nor other nodes reach it.
     pub(super) is_cut_off: bool,
+    /// What passes all the same.
+    pub(super) leak: Option<Leak>,
+    /// Whether no server leads. That happens only beside a witness.
+    pub(super) lacks_leader: bool,
     /// Whether its first run creates the cluster, and so raises the level.
     pub(super) is_founder: bool,
     /// Which folder its next start accepts.
@@ -135,6 +155,8 @@ impl Host {
             names: FakeNameService::fixed(&crate::attributes::USERS),
             existing_files: ExistingFilesPolicy::Merge,
             is_cut_off: false,
+            leak: None,
+            lacks_leader: false,
             is_founder: at == 0,
             folder_rule: FolderRule::Marked,
             snapshot: None,
@@ -236,11 +258,13 @@ impl Host {
             proposed: None,
             sync: None,
             history,
-            worker: Worker::default(),
+            worker: Worker::new(lock(&self.people).features.has(Feature::Witness)),
             reads: VecDeque::new(),
             messages: VecDeque::new(),
             needs_state_us: None,
             held_back: VecDeque::new(),
+            left_out: Vec::new(),
+            reported_placed: 0,
             started_us: now_us,
             life,
         })
@@ -338,9 +362,19 @@ impl Host {
         }
     }
 
-    /// Tells the engine who leads. A host that is cut off knows no leader.
+    /// Whether what the others send reaches it.
+    pub(super) fn hears(&self) -> bool {
+        !self.is_cut_off || self.leak == Some(Leak::Hears)
+    }
+
+    /// Whether what it sends reaches the others.
+    pub(super) fn is_heard(&self) -> bool {
+        !self.is_cut_off || self.leak == Some(Leak::Speaks)
+    }
+
+    /// Tells the engine who leads. A host that hears nothing knows no leader.
     pub(super) fn tell_leader(&mut self, now_us: u64, leader: NodeId) -> Result<(), String> {
-        let leader = Some(leader).filter(|_| !self.is_cut_off);
+        let leader = Some(leader).filter(|_| self.hears() && !self.lacks_leader);
         let role = if leader == Some(self.id) { Role::Leader } else { Role::Follower };
         let change = RoleChange { role, term: Term::new(1), leader };
         self.give(now_us, Event::Log(Delivery::Role(change)))
@@ -359,7 +393,8 @@ impl Host {
         let Some(id) = self.up.as_mut().and_then(|up| up.reads.pop_front()) else {
             return Ok(false);
         };
-        let index = log.last().map(|entry| entry.index).filter(|_| !self.is_cut_off);
+        let is_answered = !self.is_cut_off && !self.lacks_leader;
+        let index = log.last().map(|entry| entry.index).filter(|_| is_answered);
         self.give(now_us, Event::Log(Delivery::Read { id, index }))?;
         Ok(true)
     }
@@ -588,6 +623,9 @@ impl Up {
                     self.proposed.take_if(|proposal| proposal.serial <= serial);
                 }
                 Outgoing::Log(Command::Read(id)) => self.reads.push_back(id),
+                Outgoing::Log(Command::Progress { placed, .. }) => {
+                    self.reported_placed = length_at(placed);
+                }
                 // This log is on no disk.
                 Outgoing::Log(Command::Erase { reply, .. }) => drop(reply.try_send(true)),
                 Outgoing::Log(Command::StateInstalled { at, .. }) => {

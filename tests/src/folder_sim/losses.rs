@@ -10,6 +10,7 @@ use pickbox_types::rules::{IgnoredFiles, RuleSet};
 
 use super::disk::bodies;
 use super::forgettable::forgettable;
+use super::host::Host;
 use super::judge::SET_ASIDE;
 use super::people::{Written, contents, lock};
 use super::world::World;
@@ -70,13 +71,16 @@ impl World {
 
     /// Whether a small content is among others in a file of some history.
     pub(super) fn is_packed(&self, content: ContentId) -> bool {
+        self.hosts.iter().any(|host| self.is_packed_on(host, content))
+    }
+
+    /// The same for the history of one host.
+    pub(super) fn is_packed_on(&self, host: &Host, content: ContentId) -> bool {
         let Some(bytes) = self.held.get(&content) else { return false };
-        self.hosts.iter().any(|host| {
-            let paths = bodies(&host.fs, "state/history").into_keys();
-            let mut packs =
-                paths.filter_map(|path| host.fs.read(&format!("state/history/{path}")).ok());
-            packs.any(|pack| pack.windows(bytes.len().max(1)).any(|part| part == bytes))
-        })
+        let paths = bodies(&host.fs, "state/history").into_keys();
+        let mut packs =
+            paths.filter_map(|path| host.fs.read(&format!("state/history/{path}")).ok());
+        packs.any(|pack| pack.windows(bytes.len().max(1)).any(|part| part == bytes))
     }
 
     /// Some host has each content that no user has ended, and each version that a daemon has removed from its history.

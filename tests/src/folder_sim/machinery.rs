@@ -5,6 +5,7 @@ use pickbox_store::engine::Event;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::op::Op;
 
+use super::features::Feature;
 use super::people::lock;
 use super::replicated_log::{carried, change_of, content_of};
 use super::world::World;
@@ -57,10 +58,13 @@ impl Part {
 impl World {
     /// One step of one part of a daemon; whether there was anything to do.
     pub(super) fn machinery(&mut self, at: usize, part: Part) -> Result<bool, String> {
+        self.follow_witness()?;
         let (epoch, now) = (self.epoch, self.now_us);
         let host = &mut self.hosts[at];
         let did = match part {
-            Part::Commit | Part::Deliver | Part::Offer | Part::Fetch if host.is_cut_off => false,
+            Part::Commit if !host.is_heard() => false,
+            Part::Deliver if !host.hears() || host.lacks_leader => false,
+            Part::Offer | Part::Fetch if host.is_cut_off => false,
             Part::Look => host.look(epoch, now).map(|()| false)?,
             Part::Hear => host.hear(now)?,
             Part::Commit => self.commit(at)?,
@@ -68,7 +72,9 @@ impl World {
                 self.ask_for_state(at)?;
                 self.hosts[at].deliver(now, self.log.entries())?
             }
-            Part::Confirm => host.confirm_read(now, self.log.entries())?,
+            Part::Confirm => {
+                host.confirm_read(now, self.log.entries())? || self.tell_left_out(at)?
+            }
             Part::Send => self.send(at)?,
             Part::Offer => self.offer(at)?,
             Part::Fetch => self.fetch(at)?,
@@ -120,9 +126,9 @@ impl World {
         else {
             return Ok(false);
         };
-        let (from, is_cut_off) = (self.hosts[at].id, self.hosts[at].is_cut_off);
+        let (from, is_heard) = (self.hosts[at].id, self.hosts[at].is_heard());
         let receiver = self.hosts.iter_mut().find(|host| host.id == to);
-        match receiver.filter(|host| host.up.is_some() && !host.is_cut_off && !is_cut_off) {
+        match receiver.filter(|host| host.up.is_some() && host.hears() && is_heard) {
             Some(_) if self.random.per_mille(self.conditions.lost_messages) => {
                 self.report.tally.note("a message is lost");
             }
@@ -136,14 +142,23 @@ impl World {
     }
 
     pub(super) fn commit(&mut self, at: usize) -> Result<bool, String> {
+        self.follow_witness()?;
+        if !self.has_leader() {
+            return Ok(false);
+        }
         let Some(proposal) = self.hosts[at].up.as_mut().and_then(|up| up.proposed.take()) else {
             return Ok(false);
         };
+        if self.refuse_holders(at, &proposal)? {
+            return Ok(true);
+        }
         let content = Content::Proposal((*proposal).clone());
         self.check_proposal(at, &content)?;
         self.log.append(content)?;
         self.note_last_entry()?;
         self.check_areas()?;
+        // It is committed only because a majority has it.
+        self.follow_witness()?;
         Ok(true)
     }
 
@@ -174,11 +189,26 @@ impl World {
     }
 
     fn offer(&mut self, at: usize) -> Result<bool, String> {
+        let mut holders = None;
+        if self.features.has(Feature::Witness) {
+            if self.hosts[at].report_again(self.now_us)? {
+                return Ok(true);
+            }
+            let peers = self.reachable_from(at).into_iter().map(|peer| self.hosts[peer].id);
+            let peers: Vec<_> = peers.collect();
+            holders = self.hosts[at].choose_offer(&peers);
+            if holders.is_none() {
+                return Ok(false);
+            }
+        }
         if let Some(did) = self.offer_patch(at)? {
             return Ok(did);
         }
-        let Some(bytes) = self.hosts[at].offer(self.now_us)? else { return Ok(false) };
+        let Some(bytes) = self.hosts[at].offer(self.now_us, holders.clone())? else {
+            return Ok(false);
+        };
         let content = ContentId::of(&bytes);
+        self.witness.note_holders(&holders.unwrap_or_default(), content);
         self.offered.insert(content);
         self.held.insert(content, bytes);
         Ok(true)
@@ -196,7 +226,10 @@ impl World {
             };
             Some((content, bytes?))
         };
-        let Some((content, bytes)) = self.hosts[at].wants().into_iter().find_map(with_bytes) else {
+        let wants = self.hosts[at].wants().into_iter();
+        let Some((content, bytes)) =
+            wants.filter(|it| self.is_within_reach(at, *it)).find_map(with_bytes)
+        else {
             return Ok(false);
         };
         self.hosts[at].fetched(self.now_us, content, &bytes)?;

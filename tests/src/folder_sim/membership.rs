@@ -10,6 +10,7 @@ use super::features::Feature;
 use super::host::Host;
 use super::people::{Presence, lock};
 use super::replicated_log::index_at;
+use super::witness;
 use super::world::World;
 
 /// Hosts of a world.
@@ -46,8 +47,10 @@ impl World {
         use Feature::{Joining, Recovery, Rejoining, StateTransfer};
         let drawn = self.random.pick(&[Joining, Rejoining, Recovery, StateTransfer, StateTransfer]);
         match drawn.filter(|feature| self.features.has(*feature)) {
-            Some(Joining) if self.hosts.len() < HOSTS_MAX => self.join(),
-            Some(Rejoining) if self.hosts.len() > 1 => self.rejoin(at),
+            // A third server ends the witness, which most seeds should keep.
+            Some(Joining) if self.has_witness() && self.random.per_mille(800) => Ok(()),
+            Some(Joining) if self.hosts.len() < HOSTS_MAX && self.has_leader() => self.join(),
+            Some(Rejoining) if self.hosts.len() > 1 && self.may_readmit(at)? => self.rejoin(at),
             Some(Recovery) => self.recover(at),
             Some(StateTransfer) => self.need_state(at),
             _ => Ok(()),
@@ -78,6 +81,7 @@ impl World {
         members.members.retain(|member| member.name != new.name);
         members.next_id = new.id.next();
         members.members.push(new);
+        members.members.sort_by_key(|member| member.id);
         self.log.append(Content::Members(members))?;
         let (now, new_leader) = (self.now_us, self.leader());
         let mut hosts = self.hosts.iter_mut().filter(|_| new_leader != leader);
@@ -125,6 +129,7 @@ impl World {
         self.hosts.iter_mut().for_each(Host::kill);
         self.collect_answers()?;
         self.admin.forget_log();
+        let had_witness = self.has_witness();
         self.log.truncate(length)?;
         for before in self.committed.values_mut() {
             before.take_if(|before| *before >= length);
@@ -136,8 +141,15 @@ impl World {
             epoch: epoch.next(),
             ..Members::default()
         }))?;
+        self.elected = None;
+        self.witness.forget_log();
         self.start(survivor)?;
-        (0..self.hosts.len()).filter(|at| *at != survivor).try_for_each(|at| self.readmit(at))
+        (0..self.hosts.len()).filter(|at| *at != survivor).try_for_each(|at| self.readmit(at))?;
+        if had_witness {
+            self.report.tally.note(witness::RECOVERED);
+            self.admit_witness()?;
+        }
+        Ok(())
     }
 
     pub(super) fn is_live(&mut self, at: usize) -> Result<bool, String> {

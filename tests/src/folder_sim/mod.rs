@@ -17,7 +17,7 @@
 //! before him overwrote or deleted it. On each host one works in a directory where nobody else does: it is everywhere
 //! as a plain one to which the same was done.
 //!
-//! Some seeds end with a service that fails over between their hosts (`services`).
+//! Some seeds end with a service that fails over between their hosts (`services`). Some have two servers and a `witness`.
 
 mod accounts;
 mod admin;
@@ -50,10 +50,12 @@ mod services;
 mod spares;
 mod tally;
 mod trials;
+mod witness;
 mod world;
 
 use std::fmt;
 
+pub use features::FIRST_WITNESS_SEED;
 pub use kills::{LocalFile, UserChange, kill_at_each_call, lose_state_at_each_call};
 pub use limits::{WriterDisk, ignore_before_placing, recover_without_last_entry};
 pub use races::{act_at_each_call, act_at_each_call_of_placing};
@@ -116,7 +118,18 @@ impl std::error::Error for Failure {}
 /// # Errors
 /// When something that must hold does not.
 pub fn run(options: Options) -> Result<Report, Failure> {
-    world::World::live(options)
+    world::World::live(options.seed, |world| world.run(options.steps))
+}
+
+/// Runs only the trials of a witness, in a seed that has one and a service.
+///
+/// # Errors
+/// When something that must hold does not.
+pub fn run_witness_trials(seed: u64) -> Result<Report, Failure> {
+    world::World::live(seed, |world| {
+        world.try_witness()?;
+        world.run_service_beside_witness()
+    })
 }
 
 /// Whether a seed turns on the feature with this name, such as `PowerCuts`. One that fails at once counts too.

@@ -158,13 +158,18 @@ impl ReplicatedLog {
         self.applied.members()
     }
 
-    /// The members after so many entries.
+    /// The servers after so many entries.
     pub(super) fn members_at(&self, length: usize) -> Vec<NodeId> {
         let members = self.entries[..length].iter().rev().find_map(|entry| match &entry.content {
             Content::Members(members) => Some(&members.members),
             _ => None,
         });
-        members.into_iter().flatten().map(|member| member.id).collect()
+        members
+            .into_iter()
+            .flatten()
+            .map(|member| member.id)
+            .filter(|id| !id.is_witness())
+            .collect()
     }
 
     /// The state after all entries.

@@ -67,6 +67,7 @@ impl World {
     pub(super) fn settle(&mut self, enough: usize) -> Result<(), String> {
         self.tell("--- all faults end".to_owned());
         self.conditions.lost_messages = 0;
+        self.witness.down_until_us = 0;
         for at in 0..self.hosts.len() {
             let mut between = lock(&self.hosts[at].between);
             (between.users, between.refusals, between.dies_in) = (0, 0, None);

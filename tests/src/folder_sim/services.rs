@@ -16,6 +16,7 @@ mod manager;
 mod network;
 mod program;
 mod site;
+mod survival;
 mod system;
 
 use std::time::Duration;
@@ -52,6 +53,7 @@ pub(super) fn kinds() -> impl Iterator<Item = &'static str> {
         .chain([RAISE, attributes::KIND, ailments::OTHER_SETTINGS])
         .chain(ledger::KINDS)
         .chain(cuts::kinds())
+        .chain(survival::KINDS)
 }
 
 fn directory() -> RelPath {
@@ -60,10 +62,39 @@ fn directory() -> RelPath {
 
 impl World {
     pub(super) fn run_service(&mut self) -> Result<(), String> {
+        self.with_service(|site| {
+            for episode in 0..EPISODES {
+                if site.world.log.state().level() < Level::SERVICES
+                    && site.world.random.per_mille(600)
+                {
+                    site.raise_level()?;
+                }
+                site.draw_attribute();
+                site.episode()?;
+                site.try_cuts()?;
+                site.try_witness(episode)?;
+            }
+            for _ in 0..if site.world.features.has(Feature::Care) { EPISODES } else { 0 } {
+                site.fall_ill()?;
+            }
+            Ok(())
+        })
+    }
+
+    /// The service goes only through the trials of a witness.
+    pub(super) fn run_service_beside_witness(&mut self) -> Result<(), String> {
+        self.with_service(|site| (0..2).try_for_each(|round| site.try_witness(round)))
+    }
+
+    /// Starts the service, plays a story, shuts it down, and judges the hosts at rest.
+    fn with_service(
+        &mut self,
+        story: fn(&mut Site<'_>) -> Result<(), String>,
+    ) -> Result<(), String> {
         self.tell("--- trial: a service".to_owned());
         self.settle(1)?;
         // Fewer hosts have no majority without the writer.
-        while self.hosts.len() < 3 && self.random.per_mille(850) {
+        while self.hosts.len() < 3 && !self.has_witness() && self.random.per_mille(850) {
             self.join()?;
             self.settle(1)?;
         }
@@ -83,18 +114,7 @@ impl World {
         site.cuts.iter().for_each(|judge| judge.note_disk(site.world, 0));
         site.begin_without_cuts()?;
         site.recover()?;
-        for _ in 0..EPISODES {
-            if site.world.log.state().level() < Level::SERVICES && site.world.random.per_mille(600)
-            {
-                site.raise_level()?;
-            }
-            site.draw_attribute();
-            site.episode()?;
-            site.try_cuts()?;
-        }
-        for _ in 0..if site.world.features.has(Feature::Care) { EPISODES } else { 0 } {
-            site.fall_ill()?;
-        }
+        story(&mut site)?;
         site.shut_down()?;
         // The locks that could not be released expire.
         self.settle(1)?;
@@ -167,7 +187,11 @@ impl Site<'_> {
     fn episode(&mut self) -> Result<(), String> {
         let [is_hindered, has_second] =
             [550, 550].map(|chance| self.world.random.per_mille(chance));
-        let is_disturbed = self.disturb_cuts()?;
+        let mut is_disturbed = self.disturb_cuts()?;
+        if self.world.has_witness() && self.world.random.per_mille(250) {
+            self.world.fail_witness(40);
+            is_disturbed = true;
+        }
         if is_hindered {
             self.suffer(&HINDRANCES, false)?;
             self.idle(4)?;
@@ -204,13 +228,15 @@ impl Site<'_> {
     fn recover(&mut self) -> Result<(), String> {
         self.world.tell_timed("all is healed");
         self.attended_from = Time::ZERO;
+        self.world.witness.down_until_us = 0;
         for (link, manager) in self.network.links.iter_mut().zip(&mut self.managers) {
             (link.cut_until, link.slow_until) = (Time::ZERO, Time::ZERO);
             manager.heal();
         }
         self.expect("all hosts are back", INCIDENT_MAX, Self::is_healed)?;
         let since = self.world.now();
-        self.expect("the service runs", RECOVERY, |it| it.is_steady(since) && it.is_recorded())
+        self.expect("the service runs", RECOVERY, |it| it.is_steady(since) && it.is_recorded())?;
+        self.await_redundancy()
     }
 
     /// The upgrade is finished while the service runs. It gets a record, is not interrupted, and gets no cuts until the
@@ -236,6 +262,7 @@ impl Site<'_> {
     fn is_healed(&self) -> bool {
         let now = self.world.now();
         now >= self.attended_from
+            && self.world.now_us >= self.world.witness.down_until_us
             && self.paused.is_none()
             && self.managers.iter().all(|it| it.is_well(now))
             && self.network.links.iter().all(|it| now >= it.cut_until.max(it.slow_until))

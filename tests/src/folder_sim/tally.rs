@@ -56,6 +56,7 @@ pub fn kinds() -> impl Iterator<Item = &'static str> {
         .flatten()
         .copied()
         .chain(super::services::kinds())
+        .chain(super::witness::kinds())
         .chain(admin::drawn_requests())
 }
 

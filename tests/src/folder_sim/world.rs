@@ -25,7 +25,8 @@ use super::machinery::Part;
 use super::membership::founders;
 use super::people::{Presence, Shared, Written, lock};
 use super::replicated_log::{ReplicatedLog, content_of};
-use super::{Failure, Options, Report, said};
+use super::witness::Witness;
+use super::{Failure, Report, said};
 use crate::raft_sim::{Random, fold};
 
 /// Lines of a story.
@@ -43,6 +44,7 @@ pub(super) struct World {
     pub(super) log: ReplicatedLog,
     /// The winner of the last election, if there was one.
     pub(super) elected: Option<NodeId>,
+    pub(super) witness: Witness,
     pub(super) admin: Admin,
     /// The contents that a majority has: in the log, or after an offer.
     pub(super) held: HashMap<ContentId, Vec<u8>>,
@@ -69,12 +71,16 @@ fn in_panic(panic: &(dyn Any + Send)) -> String {
 }
 
 impl World {
-    pub(super) fn live(options: Options) -> Result<Report, Failure> {
+    /// Plays a story in the world of a seed.
+    pub(super) fn live(
+        seed: u64,
+        story: impl FnOnce(&mut Self) -> Result<(), String>,
+    ) -> Result<Report, Failure> {
         said::listen();
         super::disk::forget_hashes();
-        let failure = |reason, story| Failure { seed: options.seed, reason, story };
-        let mut world = Self::new(options.seed).map_err(|reason| failure(reason, Vec::new()))?;
-        let lived = catch_unwind(AssertUnwindSafe(|| world.run(options.steps)));
+        let failure = |reason, story| Failure { seed, reason, story };
+        let mut world = Self::new(seed).map_err(|reason| failure(reason, Vec::new()))?;
+        let lived = catch_unwind(AssertUnwindSafe(|| story(&mut world)));
         match lived.unwrap_or_else(|panic| Err(in_panic(&*panic))) {
             Ok(()) => Ok(world.report),
             Err(reason) => {
@@ -93,10 +99,13 @@ impl World {
     pub(super) fn new(seed: u64) -> Result<Self, String> {
         let mut random = Random::new(seed);
         let written = Shared::<Written>::default();
+        let mut features = Features::default();
+        features.draw_witness(seed);
         let count = random.pick(&[1, 2, 2, 3, 3, 3]).unwrap_or(3);
+        let count = if features.has(Feature::Witness) { 2 } else { count };
         let mut hosts: Vec<_> =
             (0..count).map(|at| Host::new(at, random.next(), written.clone())).collect();
-        let mut features = Features::draw(&mut random);
+        features.draw(&mut random);
         let conditions = Conditions::draw(&mut random, &features);
         features.draw_services(seed, conditions.level);
         features.draw_accounts(seed, conditions.level);
@@ -111,6 +120,9 @@ impl World {
         let mut world = Self { random, features, conditions, ..Self::of(hosts, written)? };
         world.report.hash = seed;
         world.begin_at(conditions.level)?;
+        if world.features.has(Feature::Witness) {
+            world.admit_witness()?;
+        }
         world.tell(format!("{count} hosts, {conditions:?}, {:?}", world.features));
         Ok(world)
     }
@@ -131,6 +143,7 @@ impl World {
             hosts,
             log,
             elected: None,
+            witness: Witness::default(),
             admin: Admin::default(),
             held: HashMap::new(),
             committed: BTreeMap::new(),
@@ -181,7 +194,7 @@ impl World {
         }
     }
 
-    fn run(&mut self, steps: u64) -> Result<(), String> {
+    pub(super) fn run(&mut self, steps: u64) -> Result<(), String> {
         for at in 0..self.hosts.len() {
             self.start(at)?;
         }
@@ -220,6 +233,9 @@ impl World {
         // These power cuts come last, so that they excuse nothing.
         if self.features.has(Feature::Accounts) {
             self.try_account_changes()?;
+        }
+        if self.has_witness() {
+            self.try_witness()?;
         }
         if self.features.has(Feature::PowerCuts)
             && self.conditions.is_upgraded
@@ -286,6 +302,8 @@ impl World {
         }
         self.tell(format!("host {at}: starts"));
         self.append_from(at, 1, Payload::Open { name: self.hosts[at].name() })?;
+        self.hosts[at].lacks_leader = !self.has_leader();
+        self.follow_witness()?;
         let leader = self.leader();
         self.hosts[at].tell_leader(self.now_us, leader)
     }
@@ -338,6 +356,7 @@ impl World {
             491..=510 if self.features.has(Feature::Writers) => self.change_writer(at)?,
             511..=520 if self.features.has(Feature::Outages) => self.outage(at)?,
             521..=540 if self.features.has(Feature::OldDisks) => self.use_snapshot(at)?,
+            541..=555 if self.has_witness() => self.disturb_witness()?,
             chance if chance >= 1000 - self.conditions.rounds => self.catch_up()?,
             _ => {
                 let part = self.random.pick(&Part::ALL).unwrap_or(Part::Turn);
@@ -364,8 +383,10 @@ impl World {
         if std::mem::replace(&mut self.hosts[at].is_cut_off, is_cut_off) == is_cut_off {
             return Ok(());
         }
+        self.hosts[at].leak = if is_cut_off { self.draw_leak() } else { None };
         self.report.tally.note_times("cut off from the log", is_cut_off.into());
         self.tell(format!("host {at}: is {}", if is_cut_off { "cut off" } else { "connected" }));
+        self.follow_witness()?;
         let leader = self.leader();
         self.hosts[at].tell_leader(self.now_us, leader)?;
         // An answer is judged by the state in which it was given.

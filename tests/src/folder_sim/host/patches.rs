@@ -56,7 +56,7 @@ impl Host {
 
 impl World {
     /// The other hosts that one can reach, by their positions.
-    fn reachable_from(&self, at: usize) -> Vec<usize> {
+    pub(in crate::folder_sim) fn reachable_from(&self, at: usize) -> Vec<usize> {
         let is_there = |host: &Host| !host.is_cut_off && host.patches().is_some();
         let others = self.hosts.iter().filter(|host| host.at != at && is_there(host));
         others.filter(|_| is_there(&self.hosts[at])).map(|host| host.at).collect()
@@ -161,6 +161,7 @@ impl World {
         let content = ContentId::of(&patch.bytes);
         let held =
             ContentEvent::Held { ticket: offer.ticket, content, size: stat.size, stat, holders };
+        up.worker.note_held(offer, &held);
         self.offered.insert(plain(version));
         self.hosts[at].give(self.now_us, Event::Content(held)).map(|()| Some(true))
     }

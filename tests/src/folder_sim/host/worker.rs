@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 
 use pickbox_fs::{FolderError, NewFile, Properties};
-use pickbox_raft_core::ids::Index;
+use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_store::contents::history::HistoryObject;
 use pickbox_store::contents::staging::staged_name;
 use pickbox_store::contents::{
-    ContentCommand, ContentEvent, CutCopy, FetchForm, OfferRequest, OfferedFile, Reading,
+    ContentCommand, ContentEvent, CutCopy, FetchForm, OfferRequest, OfferedFile, Quorum, Reading,
+    Ticket,
 };
 use pickbox_store::engine::Event;
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
@@ -20,9 +21,22 @@ use super::Host;
 use crate::folder_sim::people::lock;
 use crate::folder_sim::services::recovered;
 
+/// An offer that a majority has held, and that the engine has not ended.
+#[derive(Debug)]
+struct HeldOffer {
+    request: OfferRequest,
+    /// The report of that majority.
+    report: ContentEvent,
+    /// Whether the engine has asked for that report again.
+    is_due: bool,
+}
+
 /// What the engine has asked of the worker.
 #[derive(Debug, Default)]
 pub(super) struct Worker {
+    /// Whether offers follow a change of their majority. Without a witness, they reach all peers at once.
+    regroups: bool,
+    held: Vec<HeldOffer>,
     pub(super) offers: VecDeque<OfferRequest>,
     pub(super) wanted: VecDeque<(ContentId, FetchForm)>,
     scrub: Option<ScrubKind>,
@@ -33,10 +47,49 @@ pub(super) struct Worker {
 }
 
 impl Worker {
+    pub(super) fn new(regroups: bool) -> Self {
+        Self { regroups, ..Self::default() }
+    }
+
+    /// Remembers an offer until the engine ends it, since it may need another majority.
+    pub(super) fn note_held(&mut self, request: OfferRequest, report: &ContentEvent) {
+        if self.regroups {
+            self.held.push(HeldOffer { request, report: report.clone(), is_due: false });
+        }
+    }
+
+    /// Holders that still suffice are reported again. Otherwise the file has to be read for further ones.
+    fn regroup(&mut self, ticket: Ticket, peers: &[NodeId], quorum: &Quorum) {
+        let held = self.held.iter_mut().map(|it| &mut it.request);
+        for request in self.offers.iter_mut().chain(held).filter(|it| it.ticket == ticket) {
+            request.peers = peers.to_vec();
+            request.quorum = quorum.clone();
+        }
+        let Some(position) = self.held.iter().position(|it| it.request.ticket == ticket) else {
+            return;
+        };
+        self.held[position].is_due = true;
+        if let ContentEvent::Held { content, ref holders, .. } = self.held[position].report
+            && !quorum.satisfied(|id| holders.contains(&id))
+        {
+            let mut request = self.held.remove(position).request;
+            if let (OfferedFile::Draft(_), Some(own)) = (&request.file, staged_name(content)) {
+                request.file = OfferedFile::Staged(own);
+            }
+            self.offers.push_back(request);
+        }
+    }
+
     pub(super) fn take(&mut self, command: ContentCommand) {
         match command {
             ContentCommand::Offer(offer) => self.offers.push_back(offer),
-            ContentCommand::End { ticket, .. } => self.offers.retain(|it| it.ticket != ticket),
+            ContentCommand::End { ticket, .. } => {
+                self.offers.retain(|it| it.ticket != ticket);
+                self.held.retain(|it| it.request.ticket != ticket);
+            }
+            ContentCommand::Regroup { ticket, peers, quorum } if self.regroups => {
+                self.regroup(ticket, &peers, &quorum);
+            }
             ContentCommand::Fetch { content, form, .. }
                 if self.wanted.iter().all(|(wanted, _)| *wanted != content) =>
             {
@@ -60,8 +113,37 @@ impl Worker {
 }
 
 impl Host {
-    /// The content worker ends an offer: the bytes that it brought to the others.
-    pub(in crate::folder_sim) fn offer(&mut self, now_us: u64) -> Result<Option<Vec<u8>>, String> {
+    /// The content worker reports the holders of an offer again; whether the engine had asked for that.
+    pub(in crate::folder_sim) fn report_again(&mut self, now_us: u64) -> Result<bool, String> {
+        let mut held = self.up.iter_mut().flat_map(|up| &mut up.worker.held);
+        let Some(offer) = held.find(|it| it.is_due) else { return Ok(false) };
+        offer.is_due = false;
+        let report = offer.report.clone();
+        self.give(now_us, Event::Content(report)).map(|()| true)
+    }
+
+    /// Puts the first offer in front for which this host and the `reachable` ones are a majority. Returns its holders.
+    pub(in crate::folder_sim) fn choose_offer(
+        &mut self,
+        reachable: &[NodeId],
+    ) -> Option<Vec<NodeId>> {
+        let offers = &mut self.up.as_mut()?.worker.offers;
+        let holders_of = |offer: &OfferRequest| -> Vec<_> {
+            let peers = offer.peers.iter().copied().filter(|peer| reachable.contains(peer));
+            peers.chain([self.id]).collect()
+        };
+        let position =
+            offers.iter().position(|it| it.quorum.satisfied(|id| holders_of(it).contains(&id)))?;
+        offers.rotate_left(position);
+        offers.front().map(holders_of)
+    }
+
+    /// The content worker ends an offer: the bytes that it brought to these `holders`, or to all its peers.
+    pub(in crate::folder_sim) fn offer(
+        &mut self,
+        now_us: u64,
+        holders: Option<Vec<NodeId>>,
+    ) -> Result<Option<Vec<u8>>, String> {
         let Some(offer) = self.up.as_mut().and_then(|up| up.worker.offers.pop_front()) else {
             return Ok(None);
         };
@@ -78,8 +160,12 @@ impl Host {
             let (from, to) = (format!("state/staging/{name}"), format!("state/staging/{own}"));
             self.fs.rename(&from, &to).map_err(|errno| format!("{from}: {errno}"))?;
         }
-        let holders = offer.peers.iter().copied().chain([self.id]).collect();
+        let holders =
+            holders.unwrap_or_else(|| offer.peers.iter().copied().chain([self.id]).collect());
         let held = ContentEvent::Held { ticket: offer.ticket, content, size, stat, holders };
+        if let Some(up) = &mut self.up {
+            up.worker.note_held(offer, &held);
+        }
         self.give(now_us, Event::Content(held))?;
         Ok(Some(bytes))
     }

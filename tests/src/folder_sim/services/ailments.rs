@@ -6,7 +6,8 @@ use pickbox_supervisor::machine::Time;
 use pickbox_types::level::Level;
 use pickbox_types::requests::Query;
 use pickbox_types::services::{
-    Fingerprint, Maintenance, MaintenanceStep, ServiceAction, ServiceChange, SettingsFinding,
+    Fingerprint, HostTrouble, Maintenance, MaintenanceStep, ServiceAction, ServiceChange,
+    SettingsFinding,
 };
 
 use super::directory;
@@ -34,6 +35,13 @@ impl Site<'_> {
     /// One ailment, sometimes with an interruption in the middle of its remedy.
     pub(super) fn fall_ill(&mut self) -> Result<(), String> {
         self.draw_settings()?;
+        // No host hands over to one that has failed to start the service. Of two servers, that would be the only standby.
+        let mut troubles = self.world.service_record().into_iter().flat_map(|it| it.hosts.values());
+        if self.world.has_witness() && troubles.any(|it| *it == Some(HostTrouble::FailedToStart)) {
+            self.order(ServiceAction::Start)?;
+            self.idle(5)?;
+            self.recover()?;
+        }
         let is_alone = self.world.random.per_mille(650);
         self.suffer(&AILMENTS, is_alone)?;
         if !is_alone {

@@ -5,6 +5,7 @@
 
 pub(super) mod database;
 mod deeds;
+mod fall_back;
 mod faults;
 mod judge;
 mod pauses;
@@ -22,5 +23,10 @@ pub(in crate::folder_sim) use self::workload::Workload;
 pub(super) fn kinds() -> impl Iterator<Item = &'static str> {
     let deeds = deeds::DEEDS.into_iter().map(|deed| deed.kind);
     let faults = faults::FAULTS.into_iter().map(|(kind, _)| kind);
-    deeds.chain(faults).chain(database::KINDS).chain(judge::KINDS).chain(trials::KINDS)
+    deeds
+        .chain(faults)
+        .chain(database::KINDS)
+        .chain(judge::KINDS)
+        .chain(trials::KINDS)
+        .chain([fall_back::KIND])
 }

@@ -171,7 +171,7 @@ pub(super) fn crash_host(
     if at == site.ledger.host {
         site.cuts.iter().for_each(|judge| judge.note_disk(site.world, at));
     }
-    if is_alone && site.managers.len() > 2 {
+    if is_alone && site.can_lose_host() {
         site.managers[at].boot_at(Time::MAX);
         site.expect("a dead writer is replaced", site.ttl + TAKEOVER, |it| it.program.is_some())?;
     }

@@ -47,6 +47,8 @@ pub(super) struct Ledger {
     lock: Option<Index>,
     excuse: Option<&'static str>,
     is_taken_over: bool,
+    /// Whether the admin has given up committed writes. Only the judge of cuts checks the next start then.
+    has_fallen_back: bool,
     /// The nodes that the record has called left behind, and those that it has to.
     reported: BTreeSet<String>,
     left_behind: BTreeSet<String>,
@@ -68,6 +70,10 @@ impl Ledger {
 
     pub(super) fn note_restore(&mut self, world: &World) {
         self.files = files_of(world, self.host);
+    }
+
+    pub(super) fn note_fall_back(&mut self) {
+        self.has_fallen_back = true;
     }
 
     pub(super) fn note_power_cut(&mut self, world: &World, at: usize) {
@@ -123,6 +129,9 @@ impl Ledger {
     /// Compares the directory on which the service starts with the one that it has left.
     pub(super) fn judge_start(&mut self, world: &mut World, at: usize) -> Result<(), String> {
         let found = files_of(world, at);
+        if std::mem::take(&mut self.has_fallen_back) {
+            self.files.clone_from(&found);
+        }
         let excuse = self.excuse();
         let mut kind = if at == self.host { SAME_HOST } else { OTHER_HOST };
         for name in self.files.keys().chain(found.keys()) {

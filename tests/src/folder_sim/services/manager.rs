@@ -129,6 +129,7 @@ impl Manager {
         if world.hosts[at].is_down() && now >= self.daemon_at {
             // It knows no leader until the network connects it.
             world.hosts[at].is_cut_off = true;
+            world.hosts[at].leak = None;
             world.start(at)?;
         }
         if self.threads.is_empty() && now >= self.supervisor_at.max(self.restart_at) {

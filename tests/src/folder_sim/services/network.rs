@@ -60,8 +60,13 @@ impl Network {
         let running: Vec<_> = (0..count).filter(|at| !world.hosts[*at].is_down()).collect();
         let reached: Vec<_> =
             running.iter().copied().filter(|at| now >= self.links[*at].cut_until).collect();
-        let has_majority = 2 * reached.len() > count;
-        if !has_majority || self.leader.is_some_and(|at| !reached.contains(&at)) {
+        let mut has_majority = 2 * reached.len() > count;
+        if world.has_witness() {
+            // The world holds the elections then.
+            (0..count).try_for_each(|at| world.set_cut_off(at, !reached.contains(&at)))?;
+            world.follow_witness()?;
+            has_majority = world.has_leader();
+        } else if !has_majority || self.leader.is_some_and(|at| !reached.contains(&at)) {
             (self.leader, self.election_ends) = (None, world.within(1));
         } else if self.leader.is_none() && now >= self.election_ends {
             // A host that lacks entries gets no votes.
@@ -87,7 +92,9 @@ impl Network {
             } else if !has_majority {
                 link.missed_from = link.missed_from.max(now + grace);
             }
-            world.set_cut_off(at, self.leader.is_none() || !reached.contains(&at))?;
+            if !world.has_witness() {
+                world.set_cut_off(at, self.leader.is_none() || !reached.contains(&at))?;
+            }
         }
         Ok(())
     }
@@ -97,6 +104,7 @@ impl Network {
         self.links[at].missed_at.is_some_and(|time| now <= time + NOTICE)
     }
 
+    /// The other servers. A supervisor does not count a witness.
     pub(super) fn peers_of(&self, world: &World, at: usize) -> Vec<Peer> {
         let is_open = |at: usize| world.now() <= self.links[at].reached_at + self.linger;
         let others = world.hosts.iter().filter(|host| host.at != at);

@@ -85,6 +85,16 @@ impl CutJudge {
         self.moments.get(&length).map(|number| lock(&self.timeline).state(*number).clone())
     }
 
+    /// The number of the state that the log has at least.
+    pub(super) fn oldest(&self) -> usize {
+        self.oldest
+    }
+
+    /// The admin lets the service go back, but to no state before this one.
+    pub(super) fn allow_return_to(&mut self, number: usize) {
+        self.oldest = number;
+    }
+
     /// A fault keeps the service from being paused, or its files from being read.
     pub(super) fn note_fault(&mut self, now: Time) {
         self.explained_until = now + AFTERMATH;

@@ -79,15 +79,20 @@ impl Site<'_> {
         self.world.hosts[at].stop()
     }
 
+    /// Whether cuts are on, and the log has one.
+    pub(in crate::folder_sim::services) fn is_cutting(&self) -> bool {
+        self.cuts.as_ref().is_some_and(CutJudge::is_cutting)
+    }
+
     /// Sometimes holds a trial. The service runs, and no fault is left.
     pub(in crate::folder_sim::services) fn try_cuts(&mut self) -> Result<(), String> {
-        if !self.cuts.as_ref().is_some_and(CutJudge::is_cutting) {
+        if !self.is_cutting() {
             return Ok(());
         }
         match self.world.random.below(15) {
             0..3 => self.fall_idle(),
             3..6 => self.restore(),
-            6 if self.managers.len() > 2 => self.stall(),
+            6 if self.can_lose_host() => self.stall(),
             _ => Ok(()),
         }
     }
