@@ -134,15 +134,15 @@ impl AdvancingOffers {
 pub struct Quorum {
     /// The voters of each configuration in force; empty sets do not count.
     pub sets: Vec<Vec<NodeId>>,
-    /// Whether a server is missing from the sets because a witness stands in for it.
-    pub lacks_server: bool,
+    /// Whether a witness can stand in for a server, so that this node may have to go on alone.
+    pub has_witness: bool,
 }
 
 impl Quorum {
-    /// A majority of each of these sets, from which no server is missing.
+    /// A majority of each of these sets, in a cluster without a witness.
     #[must_use]
     pub fn of(sets: Vec<Vec<NodeId>>) -> Self {
-        Self { sets, lacks_server: false }
+        Self { sets, has_witness: false }
     }
 
     /// Whether the nodes for which `holds` is true are a majority of each set. Without any voters it is false.

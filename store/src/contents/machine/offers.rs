@@ -476,7 +476,7 @@ impl Machine {
             return;
         }
         // A server that is away will fetch this version, when the live file may have changed. So it needs a copy.
-        let alone = quorum.satisfied(|node| node == self.node) && !quorum.lacks_server;
+        let alone = quorum.satisfied(|node| node == self.node) && !quorum.has_witness;
         // The file that a copy stands for has other bytes by now.
         let is_copy = matches!(offer.request.file, OfferedFile::Cut { copy: Some(_), .. });
         let (own, action) = if alone && !is_copy {
@@ -487,9 +487,9 @@ impl Machine {
         } else {
             (OwnCopy::Making, Action::CopyOwn(ticket))
         };
-        // After the offer, the copy stays only if the history has room. Without a peer that holds the content, a power
-        // outage before the next checkpoint would then take the last bytes of a committed version.
-        if quorum.lacks_server && matches!(offer.request.file, OfferedFile::Live(_)) {
+        // After the offer, the copy stays only if the history has room. If the other server is away or is lost, a
+        // power outage before the next checkpoint would then take the last bytes of a committed version.
+        if quorum.has_witness && matches!(offer.request.file, OfferedFile::Live(_)) {
             self.act(Action::SyncLive(ticket));
         }
         self.make_own(ticket, own, action);

@@ -31,7 +31,8 @@ impl Engine {
             return Quorum::of(vec![vec![Members::FOUNDER]]);
         }
         let left_out = &self.cluster.quorum.left_out;
-        Quorum { sets: members.holder_sets(left_out).into(), lacks_server: !left_out.is_empty() }
+        let has_witness = members.witness().is_some() && members.servers().count() > 1;
+        Quorum { sets: members.holder_sets(left_out).into(), has_witness }
     }
 
     pub(in crate::engine) fn is_majority(&self, nodes: &BTreeSet<NodeId>) -> bool {

@@ -44,16 +44,16 @@ fn an_offer_is_held_once_a_majority_has_it_synced() {
 /// A witness stands in for the other server, which fetches the version later. A cluster of one needs no copy.
 #[test]
 fn a_server_that_goes_on_alone_syncs_the_file_and_keeps_a_copy() {
-    for lacks_server in [true, false] {
+    for has_witness in [true, false] {
         let mut net = Net::connected(1);
         net.node(1).files.insert(path("f"), large(7, 2));
         let mut request = net.offer_request(1, 1, "f");
-        request.quorum.lacks_server = lacks_server;
+        request.quorum.has_witness = has_witness;
         net.command(1, ContentCommand::Offer(request));
         net.settle();
         assert_eq!(net.held(1, 1), Some((content(7), vec![node(1)])));
         assert_eq!(net.node(1).live_syncs, 1);
-        assert_eq!(net.node(1).staging.contains_key(&content(7)), lacks_server);
+        assert_eq!(net.node(1).staging.contains_key(&content(7)), has_witness);
     }
 }
 
