@@ -3,8 +3,6 @@
 //!
 //! `pickbox_admin::witness` turns the alarms into problems.
 
-use std::time::Duration;
-
 use crossbeam_channel::Sender;
 use pickbox_admin::witness::{ONE_COPY, one_copy_alarm, unconfirmed_alarm, unreached_alarm};
 use pickbox_admin::{Code, Refusal};
@@ -12,17 +10,12 @@ use pickbox_raft::Handle;
 use pickbox_raft::api::{Change, MemberStatus, Status};
 use pickbox_raft_core::Redundancy;
 use pickbox_raft_core::ids::NodeId;
-use pickbox_support::clock;
 use pickbox_types::alarm::Alarm;
 use pickbox_types::problem_kind::ProblemKind;
 use pickbox_types::requests::{Answer, Freshness, PeerReport, Query, Request};
 
-use crate::member_admin::{name_of, status};
+use crate::member_admin::{await_status, name_of, status};
 use crate::status_report::tell;
-
-/// How long a server's departure waits for the second copy. An election or a change of the members hides it briefly.
-const PATIENCE: Duration = Duration::from_secs(3);
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
 /// The alarms for this server's vitals. There are none without a witness.
 pub(crate) fn alarms(log: &Status) -> Vec<Alarm> {
@@ -102,13 +95,12 @@ pub(crate) fn check_departure(
     else {
         return Ok(());
     };
-    let end = clock::now() + PATIENCE;
-    loop {
-        match refusal(*leaving, &status(log)?, || reports(engine)) {
-            Some(_) if clock::now() < end => std::thread::sleep(LOOK_AGAIN),
-            refusal => return refusal.map_or(Ok(()), Err),
-        }
+    let why = |status: &Status| refusal(*leaving, status, || reports(engine));
+    // An election or another change of the members hides the second copy for a moment.
+    if await_status(log, |status| why(status).is_none()) {
+        return Ok(());
     }
+    why(&status(log)?).map_or(Ok(()), Err)
 }
 
 /// What the other servers say of themselves; nothing if they take too long.
