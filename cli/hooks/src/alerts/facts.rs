@@ -139,7 +139,9 @@ fn urgency(id: &ProblemId, report: &StatusReport, is_stopped: impl Fn(&str) -> b
         }
         // The record of a stop ends with the server's start, and the catching up begins only then. A server that makes
         // no progress has a problem of its own.
-        NoStandby if id.is_one_copy() => absent.is_empty() || is_absence_planned,
+        NoStandby if id.is_one_copy() && report.witness().is_some() => {
+            absent.is_empty() || is_absence_planned
+        }
         Unreachable => id.member.as_deref().is_some_and(is_stopped),
         NoQuorum => is_absence_planned,
         // The admin has not added the service on a second host yet.
