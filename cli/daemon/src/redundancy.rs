@@ -47,6 +47,7 @@ fn one_copy(log: &Status) -> Option<Alarm> {
     match log.redundancy {
         Some(Redundancy::Full | Redundancy::WitnessBehind) => None,
         Some(Redundancy::ServerBehind(server)) => Some(behind_alarm(log, server)),
+        Some(Redundancy::LeaderCatchesUp) => Some(catching_up_alarm(log)),
         Some(Redundancy::OneServer) => {
             let text = format!(
                 "only {} has a current copy of the folder, because no second server votes, and the witness stores no \
@@ -58,6 +59,20 @@ fn one_copy(log: &Status) -> Option<Alarm> {
         // A candidate may be the leader of this very term by the time that its vitals are read.
         None => log.role.leader.is_none().then(unconfirmed_alarm),
     }
+}
+
+/// The leader's alarm while it lacks files itself. Then it must not pass for the server with the current copy.
+fn catching_up_alarm(log: &Status) -> Alarm {
+    let Some(away) = voting_servers(log).find(|it| !it.connected) else {
+        return behind_alarm(log, log.node);
+    };
+    let me = name_of(log.node, &log.members);
+    let name = &away.member.name;
+    let text = format!(
+        "{name} is offline, and {me} has not caught up, so some files may be only on {name}. Start {name}. \
+         `pickbox status` on {me} shows what it waits for"
+    );
+    Alarm { member: Some(name.clone()), ..Alarm::new(ONE_COPY, text) }
 }
 
 /// The leader's alarm if it finds that the server `found` lacks something.
@@ -211,6 +226,13 @@ mod tests {
         log.members[1].placed = Index::new(9);
         log.members[1].connected = false;
         assert!(alarms(&log)[0].text.starts_with("only node1 has"));
+    }
+
+    #[test]
+    fn a_leader_that_lacks_files_does_not_claim_the_current_copy() {
+        let mut log = leader(Redundancy::LeaderCatchesUp);
+        log.members[1].connected = false;
+        assert!(alarms(&log)[0].text.contains("some files may be only on node2"));
     }
 
     proptest! {

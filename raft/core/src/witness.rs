@@ -36,6 +36,8 @@ pub enum Redundancy {
     Full,
     /// There is no second server that votes.
     OneServer,
+    /// The leader has yet to place entries from before its election. Their contents may be on the other server only.
+    LeaderCatchesUp,
     /// This server is away, or lacks entries or contents that another one has. It may be the leader itself.
     ServerBehind(NodeId),
     /// The witness is away, does not vote yet, or has not stored the present members.
@@ -173,6 +175,9 @@ impl Core {
         // An earlier leader may have been alone with any entry before this one's first, and a server that has just
         // become a voter may still lack any content.
         let settled = leader.witness.settled;
+        if self.apply_queue.placed() < leader.start.previous() {
+            return Some(Redundancy::LeaderCatchesUp);
+        }
         // What the witness was *sent* counts, not what it has confirmed: it may have stored that by now.
         let needed = settled.max(leader.witness.unshared);
         if let Some(server) = members.voting_servers().find(|id| !self.has_all(leader, *id, needed))

@@ -124,7 +124,9 @@ impl World {
                 let deeds = [Deed::Loss, Deed::Loss, Deed::OneLink, Deed::NoSync, Deed::Steady];
                 self.random.pick(&deeds).filter(|deed| is_settled || *deed != Deed::Steady)
             }
-            Redundancy::ServerBehind(_) => self.random.per_mille(5).then_some(Deed::LoneRestart),
+            Redundancy::ServerBehind(_) | Redundancy::LeaderCatchesUp => {
+                self.random.per_mille(5).then_some(Deed::LoneRestart)
+            }
             Redundancy::OneServer | Redundancy::WitnessBehind => None,
         }
     }
