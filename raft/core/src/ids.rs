@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident) => {
+        number! { $(#[$doc])* $name, shown as core::convert::identity }
+    };
+    ($(#[$doc:meta])* $name:ident, shown as $shown:path) => {
         $(#[$doc])*
         #[derive(
             Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
@@ -51,7 +54,7 @@ macro_rules! number {
 
         impl core::fmt::Display for $name {
             fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-                self.0.fmt(f)
+                $shown(*self).0.fmt(f)
             }
         }
     };
@@ -60,7 +63,7 @@ macro_rules! number {
 number! {
     /// A member's internal number. The leader assigns a new one at each join; it is never zero and
     /// never reused. People know nodes by name ([`crate::members::Member::name`]).
-    NodeId
+    NodeId, shown as NodeId::unmarked
 }
 
 impl NodeId {

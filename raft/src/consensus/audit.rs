@@ -46,7 +46,7 @@ fn differences(before: &Members, after: &Members) -> Vec<String> {
     for token in &after.tokens {
         if before.token(&token.public_key).is_none() {
             let name = token.name.as_deref().unwrap_or("-");
-            let (id, by, over) = (token.id(), token.issued_by.unmarked(), token.expires_at);
+            let (id, by, over) = (token.id(), token.issued_by, token.expires_at);
             lines.push(format!("event=token_issued token={id} name={name} by={by} until={over}"));
         }
     }
@@ -58,7 +58,6 @@ fn differences(before: &Members, after: &Members) -> Vec<String> {
 fn in_words(member: &Member) -> String {
     let key = member.key.map_or_else(|| "-".to_owned(), |key| key.to_string());
     let Member { id, name, address, role, .. } = member;
-    let id = id.unmarked();
     format!("id={id} name={name} address={address} role={role:?} key={key}")
 }
 
