@@ -193,7 +193,7 @@ impl<D: Disk, J: Outlet<Job>, E: Inlet<LogEvent>> LogWriter<D, J, E> {
                 // A failure is harmless: the log has the members too, only later.
                 Job::Remember(peers) => _ = self.remember(&peers),
                 Job::Dismiss(peers) => {
-                    self.tell(LogEvent::Dismissed { is_stored: self.remember(&peers) })?
+                    self.tell(LogEvent::Dismissed { is_stored: self.remember(&peers) })?;
                 }
                 Job::Erase { through, reply } => self.erase(through, &reply)?,
                 Job::Pulse(reply) => beat(&reply),

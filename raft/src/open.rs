@@ -279,13 +279,7 @@ pub fn open<D: Disk + Clone>(options: Options<'_, D>) -> Result<Parts<D>, Error>
         committed: (core.committed_members(), core.commit()),
     };
     let trust = Trust::new(logged, roster::load(&options.disk)?);
-    // A change of the key may have been interrupted: the list of members says which key is in
-    // force.
-    if let Some(key) = trust.newest().members.get(identity.node).and_then(|me| me.key)
-        && options.keys.is_listed(key)
-    {
-        options.keys.settle(&options.disk)?;
-    }
+    settle_key(&options, &trust, identity.node)?;
     let me = LocalNode {
         cluster: identity.cluster,
         epoch: identity.epoch,
@@ -336,6 +330,20 @@ pub fn open<D: Disk + Clone>(options: Options<'_, D>) -> Result<Parts<D>, Error>
         bulk_events: bulk.events,
         me,
     })
+}
+
+/// Finishes a change of the key that was interrupted: the list of members says which key is in force.
+fn settle_key<D: Disk>(
+    options: &Options<'_, D>,
+    trust: &Trust,
+    me: NodeId,
+) -> Result<(), KeyError> {
+    if let Some(key) = trust.newest().members.get(me).and_then(|me| me.key)
+        && options.keys.is_listed(key)
+    {
+        options.keys.settle(&options.disk)?;
+    }
+    Ok(())
 }
 
 fn recall_or_begin<D: Disk + Clone>(

@@ -83,11 +83,7 @@ const SIGHTINGS_MAX: usize = 256;
 pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyError> {
     heap::raise_trim_threshold();
     let notifier = Notifier::from_environment();
-    // The first process of a container ignores a signal without a handler, and the start may wait for long.
-    let is_opening = Arc::new(AtomicBool::new(true));
-    for signal in [SIGTERM, SIGINT] {
-        signal_hook::flag::register_conditional_shutdown(signal, 0, Arc::clone(&is_opening))?;
-    }
+    let is_opening = exit_on_signals()?;
     joining::refuse_witness_token(options)?;
     let options = &founding::settle(options, &notifier)?;
     let state = open_state(options)?;
@@ -156,6 +152,16 @@ pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyErr
             Err(format!("the thread {name} stopped unexpectedly: {why}").into())
         }
     }
+}
+
+/// Lets SIGTERM and SIGINT end the process while the returned flag is set. The first process of a container ignores a
+/// signal without a handler, and the start may wait for long.
+fn exit_on_signals() -> io::Result<Arc<AtomicBool>> {
+    let is_opening = Arc::new(AtomicBool::new(true));
+    for signal in [SIGTERM, SIGINT] {
+        signal_hook::flag::register_conditional_shutdown(signal, 0, Arc::clone(&is_opening))?;
+    }
+    Ok(is_opening)
 }
 
 /// The ending that explains the first one. The syncer ends when the engine does, and may be the quicker to say so.

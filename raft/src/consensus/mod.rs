@@ -320,7 +320,7 @@ impl Consensus {
             }
             TransportEvent::Frame { from, payload, .. } => self.on_message(from, &payload),
             TransportEvent::Join { connection, request, key, warrant } => {
-                self.request_join(connection, request, (key, warrant));
+                self.request_join(connection, *request, (key, warrant));
             }
             TransportEvent::Survey(connection) => {
                 let log_status = JoinReply::Standing(self.log_status());
@@ -541,9 +541,6 @@ impl Consensus {
         })?;
         for message in &output.messages {
             self.send(message);
-            if message.to.is_witness() && matches!(message.body, Body::InstallState { .. }) {
-                self.send_position(message.to);
-            }
         }
         if let Some(Handover { to, reason }) = output.handover {
             log::info!("event=handover node={} to={to} reason={reason:?}", self.core.id());
@@ -637,6 +634,9 @@ impl Consensus {
         let control = payload.len() <= CONTROL_BYTES_MAX;
         let kind = if control { FrameKind::Control } else { FrameKind::Entries };
         self.transport.send(message.to, kind, payload);
+        if message.to.is_witness() && matches!(message.body, Body::InstallState { .. }) {
+            self.send_position(message.to);
+        }
     }
 
     fn stop_if_due(&self) -> Result<(), Stop> {

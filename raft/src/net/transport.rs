@@ -53,7 +53,7 @@ pub(crate) enum TransportEvent {
     /// A node that is authorized to join asks to do so. Answer by [`Transport::answer`].
     Join {
         connection: ConnectionId,
-        request: JoinRequest,
+        request: Box<JoinRequest>,
         key: Fingerprint,
         warrant: JoinAuthorization,
     },
@@ -538,6 +538,7 @@ impl Transport {
             in_a_word(warrant)
         );
         if let Some(connection) = self.await_answer(stream) {
+            let request = Box::new(request);
             incoming.push(TransportEvent::Join { connection, request, key, warrant });
         }
     }

@@ -179,8 +179,8 @@ fn a_service_returns_to_the_newest_whole_cut_and_its_former_writer_keeps_the_res
         site.fleet.converge();
         site.fleet.assert_same();
         assert_eq!(site.tree(), whole);
-        let list = LostRequest { directory: rel("app"), action: LostAction::List };
-        let Answer::Lost(lost) = site.fleet.ask(WRITER, Query::Lost(list)) else { panic!() };
+        let request = LostRequest { directory: rel("app"), action: LostAction::List };
+        let Answer::Lost(lost) = site.fleet.ask(WRITER, Query::Lost(request)) else { panic!() };
         assert_eq!((lost.turns.len(), lost.set_aside), (1, 1));
     }
 }
