@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use pickbox_tests::cluster::env_number;
+use pickbox_tests::cluster::{env_number, is_witness_wanted};
 use pickbox_tests::service_failover::{self, Cost, Setting, gallery};
 
 fn main() {
@@ -13,15 +13,17 @@ fn main() {
         return gallery::serve(host, Path::new(directory), Path::new(events), mode);
     }
     let (ttl_s, rounds) = (env_number("TTL", 3), env_number("ROUNDS", 200));
+    let has_witness = is_witness_wanted();
     let program = std::env::current_exe().expect("a path");
     let seed = u64::try_from(env_number("SEED", 1)).unwrap_or_default();
     for (journal_mode, seed) in [("wal", seed), ("delete", !seed)] {
         if std::env::var("ONLY").is_ok_and(|only| only != journal_mode) {
             continue;
         }
-        let setting = Setting { program: program.clone(), ttl_s, journal_mode };
+        let setting = Setting { program: program.clone(), ttl_s, journal_mode, has_witness };
         let costs = service_failover::run(setting, seed, rounds.div_ceil(2));
-        println!("journal mode {journal_mode}, --ttl {ttl_s}s: median and maximum");
+        let witness = if has_witness { ", two servers and a witness" } else { "" };
+        println!("journal mode {journal_mode}, --ttl {ttl_s}s{witness}: median and maximum");
         for (fault, all) in costs {
             println!(
                 "{:>18} {:3} rounds: outage {:.1?}, lost rows {:?}, written in {:.1?}",

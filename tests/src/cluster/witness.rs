@@ -5,7 +5,7 @@ use std::fs;
 use pickbox_admin::ClusterVerdict;
 use pickbox_daemon::witness::STATUS_FILE;
 
-use super::{Cluster, Daemon, HOST_PORTS, Network, Signal, ports};
+use super::{Cluster, Daemon, HOST_PORTS, Network, Place, Signal, ports};
 
 /// The name of the witness in the cluster.
 pub const WITNESS: &str = "witness";
@@ -30,9 +30,14 @@ impl Cluster {
 
     /// Adds a witness to a running cluster, and waits until it votes.
     pub fn add_witness(&mut self) {
+        self.add_witness_in(&self.place.clone());
+    }
+
+    /// The same, with its state in a place of its own.
+    pub fn add_witness_in(&mut self, place: &Place) {
         let host = self.network.as_mut().map(Network::add_host);
         let port = if host.is_some() { HOST_PORTS.0 } else { ports::free() };
-        let mut witness = Daemon::of_witness(&self.place, port);
+        let mut witness = Daemon::of_witness(place, port);
         witness.host = host;
         self.witness = Some(witness);
         self.renew_witness_token(0);

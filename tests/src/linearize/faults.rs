@@ -1,4 +1,6 @@
-//! What happens to the nodes meanwhile.
+//! What happens to the nodes meanwhile, and to a witness.
+//!
+//! Each machine returns with its disk. So a fault need not wait for `OK`: the others may have to wait, but must lose nothing.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -40,9 +42,12 @@ pub(super) fn run(
         let length = random.between(200, 4_000);
         let node = match fault {
             KillLeader | FreezeLeader | CutOffLeader => cluster.leader(),
-            _ => random.below(cluster.count()),
+            _ => random.below(cluster.machine_count()),
         };
         *counts.entry(strike(cluster, fault, node, length, left)).or_default() += 1;
+        if cluster.is_witness(node) {
+            *counts.entry("the witness was hit").or_default() += 1;
+        }
     }
     counts
 }
@@ -56,31 +61,31 @@ fn strike(
 ) -> &'static str {
     match fault {
         Kill | KillLeader => {
-            cluster.kill(node);
+            cluster.end_machine(node, Signal::KILL);
             pause(length, left);
-            cluster.restart(node);
+            cluster.restart_machine(node);
             if fault == Kill { "killed" } else { "leader killed" }
         }
         Restart => {
-            cluster.terminate(node);
-            cluster.restart(node);
+            cluster.end_machine(node, Signal::TERM);
+            cluster.restart_machine(node);
             "restarted"
         }
         Freeze | FreezeLeader => {
-            cluster.daemon(node).freeze();
+            cluster.machine(node).freeze();
             pause(length, left);
-            cluster.daemon(node).signal(Signal::CONT);
+            cluster.machine(node).signal(Signal::CONT);
             if fault == Freeze { "stopped (SIGSTOP)" } else { "leader stopped (SIGSTOP)" }
         }
         CutOff | CutOffLeader => {
-            cluster.network().cut_off(&[cluster.host(node)]);
+            cluster.network().cut_off(&[cluster.machine_host(node)]);
             pause(length, left);
             cluster.network().heal();
             if fault == CutOff { "cut off" } else { "leader cut off" }
         }
         CutBetween => {
-            let other = (node + 1) % cluster.count();
-            cluster.network().cut_between(cluster.host(node), cluster.host(other));
+            let other = (node + 1) % cluster.machine_count();
+            cluster.network().cut_between(cluster.machine_host(node), cluster.machine_host(other));
             pause(length, left);
             cluster.network().heal();
             "two cut off from each other"

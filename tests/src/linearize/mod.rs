@@ -28,6 +28,8 @@ pub struct Options {
     pub seed: u64,
     /// Nodes.
     pub nodes: usize,
+    /// Whether a witness votes beside them. The faults hit it too.
+    pub has_witness: bool,
     /// Operations of all clients together.
     pub operations: u64,
     /// Clients of each node.
@@ -50,6 +52,10 @@ pub fn run(options: &Options) {
     } else {
         Cluster::start(options.nodes)
     };
+    if options.has_witness {
+        cluster.add_witness();
+        cluster.await_ok();
+    }
     let task =
         Task { begun: clock::now(), left: AtomicU64::new(options.operations), keys: options.keys };
     let (history, faults) = work(&mut cluster, options, &task, has_network);
@@ -64,6 +70,10 @@ pub fn run(options: &Options) {
     say(&format!("{} violations", violations.len()));
     assert!(violations.is_empty(), "{}\n{}", told.join("\n"), cluster.describe());
     cluster.await_converged();
+    if options.has_witness {
+        // No fault has touched its disk, so it must still vote.
+        cluster.await_ok();
+    }
 }
 
 fn work(
@@ -134,11 +144,12 @@ fn tell(
         faults.iter().map(|(what, count)| format!("{what} {count}")).collect();
     say(&format!("faults: {}", faults.join(", ")));
     say(&format!(
-        "seed {}: {} operations by {} clients of {} nodes on {} files in {:.1} s, checked in {:.2} s",
+        "seed {}: {} operations by {} clients of {} nodes{} on {} files in {:.1} s, checked in {:.2} s",
         options.seed,
         history.len(),
         options.clients * options.nodes,
         options.nodes,
+        if options.has_witness { " with a witness" } else { "" },
         options.keys,
         took.as_secs_f64(),
         checked.as_secs_f64()

@@ -1,4 +1,7 @@
 //! What happens to the daemons and their network while the writers work.
+//!
+//! A witness is hit like a node. Each machine returns with its disk, so a fault need not wait for `OK`: the others may have
+//! to wait, but must lose nothing.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,7 +10,7 @@ use std::time::{Duration, Instant};
 use pickbox_support::clock;
 
 use super::site::Site;
-use crate::cluster::{Cluster, Signal, SmallDisk};
+use crate::cluster::{Cluster, Daemon, Signal, SmallDisk};
 use crate::raft_sim::Random;
 
 /// As many files as overflow the kernel's queue of 16,384 events, four events each, while nobody
@@ -107,15 +110,15 @@ impl<'a> Faults<'a> {
     }
 
     fn strike(&mut self, fault: Fault, end: Instant) {
-        let node = self.random.below(self.cluster.count());
+        let node = self.draw_victim(fault);
         let long = if self.random.per_mille(150) { 20_000 } else { 6_000 };
         let length = self.random.between(100, long);
-        self.say(&format!("{fault:?} node{} for {length} ms", node + 1));
+        self.say(&format!("{fault:?} {} for {length} ms", self.cluster.machine(node).name));
         let name = match fault {
             Kill => {
-                self.cluster.kill(node);
+                self.cluster.end_machine(node, Signal::KILL);
                 sleep(length, end);
-                self.cluster.restart(node);
+                self.cluster.restart_machine(node);
                 "killed"
             }
             KillAll => {
@@ -124,38 +127,36 @@ impl<'a> Faults<'a> {
             }
             KillAtStart => {
                 for _ in 0..3 {
-                    self.cluster.kill(node);
-                    self.cluster.restart(node);
+                    self.cluster.end_machine(node, Signal::KILL);
+                    self.cluster.restart_machine(node);
                     let short = self.random.between(0, 700);
                     sleep(short, end);
                 }
                 "killed while starting"
             }
             Freeze => {
-                self.cluster.daemon(node).freeze();
+                self.cluster.machine(node).freeze();
                 sleep(length, end);
-                self.cluster.daemon(node).signal(Signal::CONT);
+                self.cluster.machine(node).signal(Signal::CONT);
                 "stopped (SIGSTOP)"
             }
             FreezeAll => {
-                let all = || self.cluster.running().into_iter();
-                all().for_each(|node| self.cluster.daemon(node).freeze());
+                let all = || (0..self.cluster.machine_count()).map(|it| self.cluster.machine(it));
+                all().for_each(Daemon::freeze);
                 sleep(length, end);
-                self.cluster.running().into_iter().for_each(|node| {
-                    self.cluster.daemon(node).signal(Signal::CONT);
-                });
+                all().for_each(|daemon| daemon.signal(Signal::CONT));
                 "all stopped"
             }
             Overflow => {
-                self.cluster.daemon(node).freeze();
+                self.cluster.machine(node).freeze();
                 self.flood(node);
-                self.cluster.daemon(node).signal(Signal::CONT);
+                self.cluster.machine(node).signal(Signal::CONT);
                 "queue overflowed"
             }
             Restart => {
-                self.cluster.terminate(node);
+                self.cluster.end_machine(node, Signal::TERM);
                 sleep(length, end);
-                self.cluster.restart(node);
+                self.cluster.restart_machine(node);
                 "restarted"
             }
             CutOff | CutBetween | Deaf | Mute | Lose => {
@@ -166,18 +167,31 @@ impl<'a> Faults<'a> {
         *self.counts.entry(name).or_default() += 1;
     }
 
+    /// The machine for a fault. A witness has no folder to flood, and no small disk.
+    fn draw_victim(&mut self, fault: Fault) -> usize {
+        let count = match fault {
+            Overflow | Fill | FillInodes | FillAll => self.cluster.count(),
+            _ => self.cluster.machine_count(),
+        };
+        let machine = self.random.below(count);
+        if self.cluster.is_witness(machine) && !matches!(fault, KillAll | FreezeAll | Lose) {
+            *self.counts.entry("only the witness was hit").or_default() += 1;
+        }
+        machine
+    }
+
     fn kill_all(&mut self, length: u64, end: Instant) {
-        let all = self.cluster.running();
+        let all: Vec<_> = (0..self.cluster.machine_count()).collect();
         for node in &all {
             // All at once: none lives to see another die.
-            self.cluster.daemon(*node).signal(Signal::KILL);
+            self.cluster.machine(*node).signal(Signal::KILL);
         }
         for node in &all {
-            self.cluster.kill(*node);
+            self.cluster.end_machine(*node, Signal::KILL);
         }
         sleep(length, end);
         for node in all {
-            self.cluster.restart(node);
+            self.cluster.restart_machine(node);
         }
     }
 
@@ -188,11 +202,11 @@ impl<'a> Faults<'a> {
         length: u64,
         end: Instant,
     ) -> &'static str {
-        let count = self.cluster.count();
+        let count = self.cluster.machine_count();
         let other = (node + 1 + self.random.below(count - 1)) % count;
         let is_worse = self.random.per_mille(250);
         let network = self.cluster.network();
-        let hosts: Vec<_> = (0..count).map(|node| self.cluster.host(node)).collect();
+        let hosts: Vec<_> = (0..count).map(|node| self.cluster.machine_host(node)).collect();
         let others: Vec<_> = (0..count).filter(|n| *n != node).map(|node| hosts[node]).collect();
         let name = match fault {
             CutBetween => {
@@ -220,8 +234,8 @@ impl<'a> Faults<'a> {
         sleep(length, end);
         if is_worse {
             // Killed while it is cut off: it comes back into the same network.
-            self.cluster.kill(node);
-            self.cluster.restart(node);
+            self.cluster.end_machine(node, Signal::KILL);
+            self.cluster.restart_machine(node);
             *self.counts.entry("killed while cut off").or_default() += 1;
             sleep(length, end);
         }

@@ -52,6 +52,8 @@ pub struct Options {
     pub seed: u64,
     /// Nodes.
     pub nodes: usize,
+    /// Whether a witness votes beside them. The faults hit it too.
+    pub has_witness: bool,
     /// How long the writers work.
     pub length: Duration,
     /// Writers on each node, besides one that holds files open.
@@ -73,6 +75,10 @@ pub fn run(options: Options) {
     } else {
         Cluster::start(options.nodes)
     };
+    if options.has_witness {
+        cluster.add_witness();
+        cluster.await_ok();
+    }
     // They go before the cluster does.
     let disks =
         if options.is_tight { tight::furnish(&mut cluster, options.length) } else { Vec::new() };

@@ -17,9 +17,10 @@ pub(super) type Counts = BTreeMap<&'static str, u64>;
 /// What is about to be done.
 pub(super) fn begin(options: &Options, cluster: &Cluster, has_network: bool) {
     say(&format!(
-        "hammer: seed {}, {} nodes{}{}, {} s of work by {} writers each; in {}",
+        "hammer: seed {}, {} nodes{}{}{}, {} s of work by {} writers each; in {}",
         options.seed,
         options.nodes,
+        if options.has_witness { " and a witness" } else { "" },
         if has_network { " on hosts of their own" } else { "" },
         if options.is_tight { " and small disks" } else { "" },
         options.length.as_secs(),

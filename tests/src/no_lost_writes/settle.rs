@@ -51,7 +51,8 @@ pub(super) fn settle(cluster: &mut Cluster, book: &Book, options: &Options) -> S
         let reports: Vec<Option<StatusReport>> =
             (0..cluster.count()).map(|node| cluster.status(node)).collect();
         let states: Vec<_> = reports.iter().map(|report| report.as_ref().map(key)).collect();
-        let is_calm = agrees(&reports) && states == last;
+        let is_safe = !options.has_witness || reports.iter().flatten().all(has_spare_machine);
+        let is_calm = agrees(&reports) && is_safe && states == last;
         last = states;
         let since = if is_calm { calm_since.unwrap_or_else(clock::now) } else { clock::now() };
         calm_since = is_calm.then_some(since);
@@ -72,18 +73,18 @@ pub(super) fn settle(cluster: &mut Cluster, book: &Book, options: &Options) -> S
 /// take until the disk has room again.
 pub(super) fn restart_ended(cluster: &mut Cluster, book: &Book) -> u64 {
     let mut count = 0;
-    for node in 0..cluster.count() {
-        let Some(status) = cluster.daemon_mut(node).has_ended() else { continue };
-        let tail = cluster.daemon(node).log_tail();
+    for node in 0..cluster.machine_count() {
+        let Some(status) = cluster.machine_mut(node).has_ended() else { continue };
+        let tail = cluster.machine(node).log_tail();
         let last_words = tail.lines().rfind(|line| line.starts_with("pickboxd: "));
         let is_full = |line: &str| {
             line.to_lowercase().contains("no space left")
                 || line.contains("state directory is full")
         };
         if status.code() != Some(1) || !last_words.is_some_and(is_full) {
-            book.broken(format!("node{} ended: {status}\n{tail}", node + 1));
+            book.broken(format!("{} ended: {status}\n{tail}", cluster.machine(node).name));
         }
-        cluster.restart(node);
+        cluster.restart_machine(node);
         count += 1;
     }
     count
@@ -99,6 +100,11 @@ pub(super) fn approve(cluster: &Cluster) -> u64 {
         }
     }
     approvals
+}
+
+/// Whether the witness votes, and both servers have everything. `OK` would ask too much, since conflicts remain.
+fn has_spare_machine(report: &StatusReport) -> bool {
+    report.witness_state().is_some_and(|witness| witness.is_working && !witness.one_copy)
 }
 
 fn key(report: &StatusReport) -> (u64, u64, String) {

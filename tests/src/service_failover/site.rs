@@ -1,9 +1,11 @@
-//! Three hosts with disks of their own, each with a daemon and with `pickbox own` for the gallery.
+//! Three hosts with disks of their own, each with a daemon and with `pickbox own` for the gallery. The third may be
+//! a witness instead.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
+use pickbox_admin::ClusterVerdict;
 use pickbox_support::clock;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -13,7 +15,10 @@ use super::ledger::Ledger;
 use crate::cluster::{Cluster, LOOK_AGAIN, PATIENCE, PowerDisk};
 use crate::sqlite_transactions::SqliteShell;
 
-pub(super) const HOSTS: usize = 3;
+const HOSTS: usize = 3;
+const ALL: [usize; HOSTS] = [0, 1, 2];
+/// The host of the witness, if there is one.
+pub(super) const WITNESS_HOST: usize = 2;
 pub(super) const DIRECTORY: &str = "gallery";
 
 #[derive(Debug)]
@@ -21,17 +26,23 @@ pub(super) struct Site {
     pub(super) cluster: Cluster,
     pub(super) disks: [PowerDisk; HOSTS],
     pub(super) ledger: Ledger,
+    /// The hosts that have the folder.
+    pub(super) servers: &'static [usize],
     owners: [Option<Child>; HOSTS],
     setting: Setting,
 }
 
 impl Site {
     pub(super) fn start(setting: Setting) -> Self {
-        let disks = std::array::from_fn(|_| PowerDisk::boot());
-        let cluster = Cluster::start_on_hosts_in(disks.iter().map(PowerDisk::place));
+        let disks: [_; HOSTS] = std::array::from_fn(|_| PowerDisk::boot());
+        let servers: &[usize] = if setting.has_witness { &ALL[..WITNESS_HOST] } else { &ALL };
+        let mut cluster = Cluster::start_on_hosts_in(servers.iter().map(|it| disks[*it].place()));
+        if setting.has_witness {
+            cluster.add_witness_in(&disks[WITNESS_HOST].place());
+        }
         cluster.assert_prints(0, &["rule", "set", DIRECTORY, "hold=never"], 0, &[]);
         let ledger = Ledger::new(cluster.root().join("events"));
-        Self { cluster, disks, ledger, owners: Default::default(), setting }
+        Self { cluster, disks, ledger, servers, owners: Default::default(), setting }
     }
 
     pub(super) fn directory(&self, host: usize) -> PathBuf {
@@ -43,7 +54,7 @@ impl Site {
         if self.owners[host].as_mut().is_some_and(|it| it.try_wait().expect("a child").is_none()) {
             return;
         }
-        let Setting { program, ttl_s, journal_mode } = &self.setting;
+        let Setting { program, ttl_s, journal_mode, .. } = &self.setting;
         let (root, directory) = (self.cluster.root(), self.directory(host));
         let log =
             File::options().append(true).create(true).open(root.join(format!("own{host}.log")));
@@ -65,8 +76,8 @@ impl Site {
 
     /// Ends all programs of a host without warning.
     pub(super) fn crash(&mut self, host: usize) {
-        self.cluster.host(host).crash();
-        self.cluster.kill(host);
+        self.cluster.machine_host(host).crash();
+        self.cluster.end_machine(host, Signal::KILL);
         self.retire(host);
     }
 
@@ -91,10 +102,25 @@ impl Site {
         }
     }
 
-    /// Whether a host shows the service as running, with all other hosts as standbys.
+    /// Whether a host shows the service as running, with all other servers as standbys.
     pub(super) fn is_ready(&self, host: usize) -> bool {
         let writers = self.cluster.status(host).map(|it| it.writers).unwrap_or_default();
-        writers.first().is_some_and(|it| it.is_running && it.standbys.len() == HOSTS - 1)
+        writers
+            .first()
+            .is_some_and(|it| it.is_running && it.standbys.len() == self.servers.len() - 1)
+    }
+
+    /// Whether the third host is a witness.
+    pub(super) fn has_witness(&self) -> bool {
+        self.setting.has_witness
+    }
+
+    /// Waits until the server of the gallery says `OK`. Beside a witness, only then may any one machine fail.
+    pub(super) fn await_ok(&mut self) {
+        self.await_with(self.servers, "the status is OK", |it| {
+            let status = it.ledger.starts().last().and_then(|start| it.cluster.status(start.host));
+            status.is_some_and(|status| status.verdict == ClusterVerdict::Ok)
+        });
     }
 
     /// The pictures that a host has set aside with their uploads.

@@ -322,6 +322,7 @@ fn drill(journal_mode: &'static str) {
             program: env!("CARGO_BIN_EXE_service-failover").into(),
             ttl_s: 5,
             journal_mode,
+            has_witness: false,
         };
         assert_eq!(service_failover::run(setting, 1, FAULTS.len()).len(), FAULTS.len());
     }
