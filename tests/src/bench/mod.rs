@@ -42,6 +42,7 @@ mod relay;
 mod scan;
 mod transfers;
 mod watched_log;
+mod witness;
 mod work;
 
 use std::fs;
@@ -63,6 +64,7 @@ pub use mirrors::mirrors;
 pub use past::past;
 pub use scan::{ScanPlan, scan};
 pub use transfers::transfers;
+pub use witness::witness;
 
 /// What is measured how often, from the environment.
 #[derive(Clone, Copy, Debug)]

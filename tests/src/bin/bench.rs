@@ -13,7 +13,7 @@ use std::{env, fs, io};
 
 use pickbox_tests::bench::{
     Parts, Plan, Row, ScanPlan, bursts, busy, catch_up, comparison, copies, costly, growth, holds,
-    hooks, links, many_nodes, mirrors, past, run, scan, table, transfers,
+    hooks, links, many_nodes, mirrors, past, run, scan, table, transfers, witness,
 };
 use pickbox_tests::cluster::env_number;
 
@@ -75,9 +75,10 @@ fn measure(directory: &Path) -> Vec<Row> {
         Some("nodes") => many_nodes(directory, env_number("NODES", 20), env_number("OPS", 60)),
         Some("past") => past(directory, env_number("FILES", 1_000_000), say),
         Some("transfers") => transfers(directory, env_number("BIG_MIB", 1024), say),
+        Some("witness") => witness(directory, &env::var("ONLY").unwrap_or_default(), say),
         Some(other) => {
             eprintln!(
-                "bench: '{other}' is not known: pass nothing, scan, bursts, busy, catch-up, copies, costly, growth, holds, hooks, links, mirrors, nodes, past or transfers"
+                "bench: '{other}' is not known: pass nothing, scan, bursts, busy, catch-up, copies, costly, growth, holds, hooks, links, mirrors, nodes, past, transfers or witness"
             );
             std::process::exit(2);
         }

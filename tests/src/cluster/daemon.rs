@@ -272,9 +272,19 @@ impl Daemon {
     /// The bytes that it has read from files since its start, cached or not.
     #[must_use]
     pub fn bytes_read(&self) -> u64 {
+        self.io_count("rchar: ")
+    }
+
+    /// The bytes that it has sent to disks since its start, in whole pages. The journal of the file system is not counted.
+    #[must_use]
+    pub fn bytes_to_disk(&self) -> u64 {
+        self.io_count("write_bytes: ")
+    }
+
+    fn io_count(&self, key: &str) -> u64 {
         let text = fs::read_to_string(format!("/proc/{}/io", self.pid().expect("it runs")))
             .expect("its counts");
-        text.lines().find_map(|line| line.strip_prefix("rchar: ")?.parse().ok()).expect("a number")
+        text.lines().find_map(|line| line.strip_prefix(key)?.parse().ok()).expect("a number")
     }
 
     /// The two parts of [`Self::cpu_ticks`].
