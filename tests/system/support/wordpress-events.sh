@@ -129,6 +129,7 @@ event_backup() {
   rm -rf "$work/vault"
   mv "$work/$writer$admin_home/backup" "$work/vault"
   for host in "${webs[@]}"; do destroy_host "$host"; done
+  for host in "${witness[@]}"; do cut_power "$host"; done
   for host in "${webs[@]}"; do make_host "$host"; done
   cp -a "$work/vault" "$work/web1$admin_home/backup"
   follow 'Restoring on new hosts'

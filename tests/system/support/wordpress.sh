@@ -120,10 +120,12 @@ run() {
 }
 
 # Runs the commands below a heading, with the given hosts in place of web1, web2 and web3: follow HEADING [HOST...]
+# With two web hosts, the commands for web3 are left out, unless a host is given for it.
 follow() {
-  local line host script where='' section
+  local line host script where='' section third=''
   step "$*"
-  section=$(sed -En "/^###? $1\$/,/^###? /p" "$page" |
+  if ((${#webs[@]} == 2 && $# < 4)); then third='/^web3# /d; s/ && scp [^&]* web3://; /^<!-- on: /s/ web3//'; fi
+  section=$(sed -En "/^###? $1\$/,/^###? /p" "$page" | sed -E "$third" |
     sed -E "s/web([123])/<host \1>/g; s/<host 1>/${2:-web1}/g; s/<host 2>/${3:-web2}/g; s/<host 3>/${4:-web3}/g")
   [[ $section == *'```'* ]] || fail "$page has no commands below '$1'"
   while IFS= read -ru 3 line; do
