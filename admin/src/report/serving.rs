@@ -28,7 +28,7 @@ impl StatusReport {
         let stays = "The folder stays readable and writable, and /serving still succeeds";
         Some(match [one, other].into_iter().find(|voter| !voter.connected) {
             None => format!(
-                "if {} or {} fails, {stops}. {stays}. With a third host that votes, nothing stops",
+                "if {} or {} fails, {stops}. {stays}. With a third host that votes, or a witness, nothing stops",
                 one.node_id, other.node_id
             ),
             Some(lost) => format!(
