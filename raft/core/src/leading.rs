@@ -109,12 +109,7 @@ impl Core {
         if leader.transfer.is_some() || (waiting > 0 && waiting + bytes > bytes_max) {
             return Err(ProposalRefusal::Busy);
         }
-        let suffice = |holders: &Vec<_>| {
-            self.log.members().are_enough_holders(holders, &leader.witness.left_out)
-        };
-        if !proposal.holders.as_ref().is_none_or(suffice) {
-            return Err(ProposalRefusal::NeedHolders);
-        }
+        self.check_holders(&proposal)?;
         self.append_as_leader(Content::Proposal(Arc::unwrap_or_clone(proposal)));
         Ok(())
     }

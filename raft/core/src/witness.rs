@@ -15,9 +15,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::ids::{Index, NodeId};
-use crate::log::{Content, Entry};
+use crate::log::{Content, Entry, Proposal};
 use crate::machine::Core;
 use crate::members::{Member, Members};
+use crate::message::ProposalRefusal;
 use crate::progress::Peer;
 use crate::role::{Leader, RoleState};
 use crate::time::Time;
@@ -154,7 +155,7 @@ impl Members {
     }
 
     /// Whether these nodes are a majority of each of the [`Self::holder_sets`].
-    pub(crate) fn are_enough_holders(&self, holders: &[NodeId], left_out: &[NodeId]) -> bool {
+    fn are_enough_holders(&self, holders: &[NodeId], left_out: &[NodeId]) -> bool {
         let is_majority =
             |set: &[NodeId]| 2 * set.iter().filter(|id| holders.contains(id)).count() > set.len();
         let [incoming, outgoing] = self.holder_sets(left_out);
@@ -208,6 +209,26 @@ impl Core {
             RoleState::Leader(leader) if peer.is_witness() => leader.witness.released,
             _ => self.log.last().index,
         }
+    }
+
+    /// Checks that enough nodes hold the contents of a proposal that this leader is about to append.
+    pub(crate) fn check_holders(&mut self, proposal: &Proposal) -> Result<(), ProposalRefusal> {
+        let (RoleState::Leader(leader), Some(holders)) = (&mut self.role, &proposal.holders) else {
+            return Ok(());
+        };
+        let members = self.log.members();
+        let left_out = &leader.witness.left_out;
+        if members.are_enough_holders(holders, left_out) {
+            return Ok(());
+        }
+        // A witness also stands in for an origin whose disk is full, so that it can hand its last changes over. This
+        // changes nothing in a cluster without a witness.
+        if !members.are_enough_holders(holders, &[left_out.as_slice(), &[proposal.origin]].concat())
+        {
+            return Err(ProposalRefusal::NeedHolders);
+        }
+        leader.witness.unshared = self.log.last().index.next();
+        Ok(())
     }
 
     /// Whether a server could go on in place of the others: it has the entries up to `needed`, and reports their

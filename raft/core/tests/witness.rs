@@ -255,15 +255,30 @@ mod tests {
         }
 
         fn propose(&mut self) {
+            self.propose_held_by(None);
+        }
+
+        fn propose_held_by(&mut self, holders: Option<Vec<NodeId>>) {
             let proposal = Proposal {
                 origin: FIRST,
                 incarnation: Incarnation::new(1),
                 serial: Serial::new(self.leader().last().index.get()),
-                holders: None,
+                holders,
                 payload: Payload::Data(vec![7; 10]),
             };
             self.step(FIRST, CoreEvent::Propose(Arc::new(proposal)));
         }
+    }
+
+    #[test]
+    fn an_origin_may_do_without_its_own_copy_but_not_without_that_of_a_prompt_server() {
+        let mut cluster = Cluster::new();
+        let last = cluster.leader().last();
+        cluster.propose_held_by(Some(vec![FIRST]));
+        assert_eq!(cluster.leader().last(), last);
+        cluster.propose_held_by(Some(vec![SECOND]));
+        assert_eq!(cluster.leader().last().index, last.index.next());
+        assert_eq!(cluster.leader().redundancy(), Some(Redundancy::ServerBehind(FIRST)));
     }
 
     /// A compaction beyond what the witness has is no reason for a batch, nor for a warning.

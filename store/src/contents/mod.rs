@@ -136,21 +136,34 @@ pub struct Quorum {
     pub sets: Vec<Vec<NodeId>>,
     /// Whether a witness can stand in for a server, so that this node may have to go on alone.
     pub has_witness: bool,
+    /// Beside a witness, the sets that count if this node cannot store a copy. Otherwise a writer with a full disk could
+    /// never send its last cut to the only other server.
+    pub sets_without_own_disk: Vec<Vec<NodeId>>,
 }
 
 impl Quorum {
     /// A majority of each of these sets, in a cluster without a witness.
     #[must_use]
     pub fn of(sets: Vec<Vec<NodeId>>) -> Self {
-        Self { sets, has_witness: false }
+        Self { sets, ..Self::default() }
     }
 
-    /// Whether the nodes for which `holds` is true are a majority of each set. Without any voters it is false.
+    /// Whether the log would accept the nodes for which `holds` is true as holders.
     pub fn satisfied(&self, holds: impl Fn(NodeId) -> bool) -> bool {
-        let mut sets = self.sets.iter().filter(|set| !set.is_empty()).peekable();
-        sets.peek().is_some()
-            && sets.all(|set| set.iter().filter(|id| holds(**id)).count() * 2 > set.len())
+        self.is_reached(&holds) || is_majority_of_each(&self.sets_without_own_disk, &holds)
     }
+
+    /// Whether those nodes are a majority of each set. An offer waits for that as long as this disk may take a copy.
+    pub fn is_reached(&self, holds: impl Fn(NodeId) -> bool) -> bool {
+        is_majority_of_each(&self.sets, &holds)
+    }
+}
+
+/// Whether the nodes for which `holds` is true are a majority of each set that is not empty. False without such a set.
+fn is_majority_of_each(sets: &[Vec<NodeId>], holds: &impl Fn(NodeId) -> bool) -> bool {
+    let mut sets = sets.iter().filter(|set| !set.is_empty()).peekable();
+    sets.peek().is_some()
+        && sets.all(|set| set.iter().filter(|id| holds(**id)).count() * 2 > set.len())
 }
 
 /// The file of an offer.

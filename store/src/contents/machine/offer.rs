@@ -103,9 +103,15 @@ impl Offer {
         self.state == OfferState::Wanted && matches!(self.request.file, OfferedFile::Cut { .. })
     }
 
+    /// Whether enough nodes hold it. Beside a witness, this node need not be one of them once its copy has failed.
     pub(super) fn has_majority(&self, me: NodeId) -> bool {
         self.hashed.is_some_and(|(content, _)| {
-            self.request.quorum.satisfied(|node| self.holds(node, me, content))
+            let holds = |node| self.holds(node, me, content);
+            if matches!(self.own, OwnCopy::Failed { .. }) {
+                self.request.quorum.satisfied(holds)
+            } else {
+                self.request.quorum.is_reached(holds)
+            }
         })
     }
 

@@ -301,7 +301,11 @@ impl Machine {
             let reason = "it cannot be stored".to_owned();
             self.cancel_offer(ticket, Some(ContentEvent::Failed { ticket, reason }));
         } else {
+            let needs_no_copy = offer.request.quorum.has_witness && offer.has_majority(self.node);
             self.notify(ContentEvent::Refused { ticket, peer: self.node, reason: reason.into() });
+            if needs_no_copy {
+                self.check_offer(ticket);
+            }
         }
     }
 
@@ -417,8 +421,8 @@ impl Machine {
             if offer.disagrees(content) {
                 return self.offer_changed(ticket);
             }
-            let holders = offer.holders(self.node, content);
-            if offer.request.quorum.satisfied(|node| holders.contains(&node)) {
+            if offer.has_majority(self.node) {
+                let holders = offer.holders(self.node, content);
                 self.report_held(ticket, content, stat, holders);
                 return self.park_if_done(ticket);
             }
@@ -470,8 +474,8 @@ impl Machine {
             Some(PeerCopy::Refused { .. }) | None => false,
         };
         if offer.size.is_none()
-            || quorum.satisfied(reachable)
-            || !quorum.satisfied(|node| node == self.node || reachable(node))
+            || quorum.is_reached(reachable)
+            || !quorum.is_reached(|node| node == self.node || reachable(node))
         {
             return;
         }

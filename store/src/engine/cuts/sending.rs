@@ -120,12 +120,13 @@ impl Step<'_> {
     pub(super) fn cut_lacks_room(&self, directory: &RelPath) -> bool {
         let cuts = self.cuts.sending.cuts.iter().filter(|cut| cut.directory == *directory);
         cuts.flat_map(OutgoingCut::full_nodes).any(|(ticket, full)| {
-            // This node stores a copy only if the majority needs it, so its own lack of room always counts. That of
-            // others counts if the rest are no majority, or if they would be one but make no progress (`OfferStalls`),
+            // This node stores a copy only if the majority needs it, so its own lack of room counts, unless a witness
+            // stands in for its disk. That of others counts if the rest are no majority, or if they would be one but make no progress (`OfferStalls`),
             // as when one of them is down. Otherwise the cut would hang, and the status would not say why. A full node
             // that the majority can do without raises no alarm.
-            full.contains(&self.view.me())
-                || !self.view.quorum().satisfied(|node| !full.contains(&node))
+            let quorum = self.view.quorum();
+            (full.contains(&self.view.me()) && !quorum.has_witness)
+                || !quorum.satisfied(|node| !full.contains(&node))
                 || self.view.meets(Condition::OfferStalls(*ticket))
         })
     }

@@ -32,7 +32,12 @@ impl Engine {
         }
         let left_out = &self.cluster.quorum.left_out;
         let has_witness = members.witness().is_some() && members.servers().count() > 1;
-        Quorum { sets: members.holder_sets(left_out).into(), has_witness }
+        let mut quorum = Quorum { has_witness, ..Quorum::of(members.holder_sets(left_out).into()) };
+        if has_witness {
+            let without_me = [left_out.as_slice(), &[self.me]].concat();
+            quorum.sets_without_own_disk = members.holder_sets(&without_me).into();
+        }
+        quorum
     }
 
     pub(in crate::engine) fn is_majority(&self, nodes: &BTreeSet<NodeId>) -> bool {

@@ -97,6 +97,8 @@ pub(super) struct Node {
     partials: BTreeMap<PullKey, (u64, u64, BTreeSet<ContentId>)>,
     pub(super) events: Vec<ContentEvent>,
     pub(super) full: bool,
+    /// Whether a copy of its own offered file finds no room.
+    pub(super) fails_own_copies: bool,
     /// How often an offered file itself was synced.
     pub(super) live_syncs: usize,
     finishing: Vec<Done>,
@@ -140,6 +142,12 @@ impl Node {
             Action::SyncLive(ticket) => {
                 node.live_syncs += 1;
                 return Some(Done::LiveSynced(ticket));
+            }
+            Action::CopyOwn(ticket) if node.fails_own_copies => {
+                return Some(Done::PullFailed {
+                    pull: PullKey::Own(ticket),
+                    reason: PullFailure::NoSpace,
+                });
             }
             Action::CopyOwn(ticket) | Action::TakeDraft(ticket, _) => {
                 let (_, live) = node.open[&ticket].clone();
@@ -271,6 +279,7 @@ impl Net {
             partials: BTreeMap::new(),
             events: Vec::new(),
             full: false,
+            fails_own_copies: false,
             live_syncs: 0,
             finishing: Vec::new(),
             message_bytes: 0,

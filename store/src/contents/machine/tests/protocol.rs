@@ -82,6 +82,26 @@ fn what_no_majority_can_hold_does_not_travel() {
     assert!(net.held(1, 1).is_some());
 }
 
+/// Source: a writer with a full disk could not send its last cut, so its service stayed down.
+#[test]
+fn beside_a_witness_the_other_server_is_enough_only_if_the_own_copy_fails() {
+    let both = Some(vec![node(1), node(2)]);
+    let cases = [(true, false, both), (true, true, Some(vec![node(2)])), (false, true, None)];
+    for (has_witness, is_full, holders) in cases {
+        let mut net = Net::connected(2);
+        net.node(1).fails_own_copies = is_full;
+        net.node(1).files.insert(path("f"), large(7, 2));
+        let mut request = net.offer_request(1, 1, "f");
+        if has_witness {
+            request.quorum.has_witness = true;
+            request.quorum.sets_without_own_disk = vec![vec![node(2)]];
+        }
+        net.command(1, ContentCommand::Offer(request));
+        net.run(2 * SECOND);
+        assert_eq!(net.held(1, 1).map(|(_, holders)| holders), holders);
+    }
+}
+
 #[test]
 fn a_peer_that_was_full_gets_the_offer_again() {
     let mut net = Net::connected(3);
