@@ -18,7 +18,7 @@ use crate::shared::witness::witness_name;
 
 /// Wait until the cluster has this host's changes. The command returns when every change made in this host's folder
 /// so far is stored on a majority of the hosts. It prints the index (the sequence number) of the last change, which
-/// `pickbox wait` accepts. With two servers and a witness, it warns if only one server has the changes.
+/// `pickbox wait` accepts. Beside a witness, it warns if only one host has the changes.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "flush")]
 pub(crate) struct FlushArguments {

@@ -53,7 +53,7 @@ fn judge(witness: &InstalledWitness, state: &WitnessState) -> Check {
 pub(super) fn of_cluster(report: &StatusReport) -> Option<Check> {
     let witness = report.witness().filter(|_| !report.is_excluded())?;
     let (name, address) = (&witness.node_id, &witness.address);
-    let fix = format!("pickbox doctor    # run this on {name}");
+    let fix = format!("systemctl status 'pickbox-witness@*'    # run this on {name}");
     Some(if !witness.connected {
         let text = format!(
             "{name} cannot be reached at {address}. It must run, and its firewall must let both servers connect to \
