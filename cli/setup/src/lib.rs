@@ -86,7 +86,7 @@ pub struct SetupArguments {
     #[argh(option)]
     token_file: Option<PathBuf>,
 
-    /// make this machine the witness of two servers: it votes, so that either can fail, but has no folder. It needs
+    /// make this machine the witness of two hosts: it votes, so that either can fail, but has no folder. It needs
     /// the token of `pickbox token create --witness`. Behind NAT, pass the public address to --host
     #[argh(switch)]
     witness: bool,

@@ -443,7 +443,9 @@ impl Net {
             let alone = *holder == origin && self.nodes.len() == 1;
             assert!(alone || synced == Some(Durability::Synced), "{holder} of {holders:?}");
         }
-        assert!(holders.len() * 2 > self.nodes.len(), "a majority: {holders:?}");
+        // A witness may stand in for such a disk. The test that has one checks the holders itself.
+        let disks = self.nodes.len() - usize::from(self.nodes[&origin].fails_own_copies);
+        assert!(holders.len() * 2 > disks, "a majority: {holders:?}");
     }
 
     /// Sends a piece of this length, or a page.
