@@ -135,6 +135,11 @@ event_backup() {
   follow 'Restoring on new hosts'
   rm -r "$work/web1$admin_home/backup"
   add_standbys
+  # The test mail of the last `host apply` has rightly said that a third vote was missing. No all-clear follows a test mail.
+  if ((${#witness[@]})); then
+    within 300 is_settled
+    run web2 'pickbox hook run mail'
+  fi
 }
 
 # Faults
