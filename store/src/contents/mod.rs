@@ -275,6 +275,10 @@ pub enum FetchForm {
 
 /// Commands of the engine to the worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "few wait at a time, so a box would only cost an allocation"
+)]
 pub enum ContentCommand {
     /// Copy a file to a majority. Answered by [`ContentEvent::Held`], [`ContentEvent::Changed`] or
     /// [`ContentEvent::Failed`]. The offer stays open until [`Self::End`].

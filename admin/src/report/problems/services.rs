@@ -28,7 +28,7 @@ pub(in crate::report) fn of_service(report: &StatusReport, status: &WriterStatus
     let two_voters = report.two_voters_words().filter(|_| report.witness().is_none()).map(|_| {
         format!(
             "the service in {} stops if either host fails, because only two hosts vote: add a third host, which \
-             need not run the service",
+             need not run the service, or a witness",
             status.directory
         )
     });
