@@ -86,4 +86,7 @@ event_lost_writer() {
   await_takeover
   make_host "$dead"
   follow 'Add or replace a host' "${standbys[0]}" "$dead"
+  # The test mail of `host apply` says OK, and must not pass for the all-clear that the other server owes.
+  collect_mails
+  rm -f "$work"/mails/*-"$dead".mail
 }
