@@ -17,6 +17,9 @@ jobs:
         with:
           # The upgrade test builds the former version from the history.
           fetch-depth: 0
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       # Some tests run programs as other users, who must get to them.
       - run: chmod a+x "$HOME"
       # Root has networks and disks for the tests; cargo is the runner's.

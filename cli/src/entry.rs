@@ -9,7 +9,6 @@ use crate::program::Program;
 ///
 /// The first argument decides, not the path of the executable: the daemon restarts itself as `/proc/self/exe`,
 /// and passes that argument on.
-#[must_use]
 pub fn main(default: Program) -> ExitCode {
     let mut words = std::env::args_os();
     match words.next().and_then(|name| Program::named(&name)).unwrap_or(default) {

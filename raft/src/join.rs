@@ -493,7 +493,7 @@ fn pause(wait: Duration, cancelled: &AtomicBool) -> Result<(), JoinError> {
 
 /// The uses of the join token. Each node begins with another, so that few try the same.
 fn uses_of(options: &JoinOptions) -> Vec<Token> {
-    let mut uses = options.token.as_ref().map(Token::single_uses).unwrap_or_default();
+    let mut uses = options.token.as_ref().map_or_default(Token::single_uses);
     let [first, ..] = options.keys.current().fingerprint().0;
     let first = usize::from(first).checked_rem(uses.len()).unwrap_or_default();
     uses.rotate_left(first);

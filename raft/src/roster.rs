@@ -28,7 +28,7 @@ pub(crate) fn store<D: Disk>(disk: &D, vouched: &Vouched) -> DiskResult<()> {
     }
     let file = disk.create(UNFINISHED)?;
     // Serializing our own types into memory cannot fail.
-    let body = postcard::to_allocvec(vouched).unwrap_or_default();
+    let body = postcard::to_vec(vouched).unwrap_or_default();
     let crc = crc32fast::hash(&body).to_le_bytes();
     file.write_at(&[IoSlice::new(&MAGIC), IoSlice::new(&crc), IoSlice::new(&body)], 0)?;
     file.sync_data()?;

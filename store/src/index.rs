@@ -366,7 +366,7 @@ impl IndexDb {
 /// rows.
 fn open_verified(path: &Path, overflow: &Overflow) -> Result<Database, IndexError> {
     let file = File::options().read(true).write(true).create(true).truncate(false).open(path);
-    let backend = overflow.around(FileBackend::new(file.map_err(DatabaseError::from)?)?);
+    let backend = overflow.around(FileBackend::new(file.map_err(DatabaseError::from)?));
     let mut builder = Database::builder();
     builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
     Ok(builder.create_with_backend(backend)?)
@@ -390,7 +390,7 @@ fn is_wasteful(len: u64, state: &State) -> bool {
 
 /// Moves the rows to the beginning of the file and returns the rest to the disk. No reader may be open.
 fn shrink(database: &mut Database) -> Result<(), IndexError> {
-    match database.compact() {
+    match database.compact(redb::CompactionMode::Balanced) {
         Ok(_) => Ok(()),
         Err(redb::CompactionError::Storage(error)) => Err(error.into()),
         Err(error) => {

@@ -16,7 +16,7 @@ pub enum Survives {
 
 /// The bytes of a file with this value.
 pub fn encode(value: &impl Serialize) -> Option<Vec<u8>> {
-    let body = postcard::to_allocvec(value).ok()?;
+    let body = postcard::to_vec(value).ok()?;
     Some([crc32fast::hash(&body).to_le_bytes().as_slice(), &body].concat())
 }
 

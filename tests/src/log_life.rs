@@ -289,7 +289,7 @@ impl Promised {
     pub fn check(&mut self, wal: &Wal<RealDisk>) {
         let found = State::of(wal);
         let step = self.under_way.take();
-        let allowed = step.map(|step| self.acknowledged.through(step)).unwrap_or_default();
+        let allowed = step.map_or_default(|step| self.acknowledged.through(step));
         assert!(
             found == self.acknowledged || allowed.contains(&found),
             "found {found:?}\nunder way {step:?}\nacknowledged {:?}",

@@ -26,7 +26,6 @@ pub fn lacks(needs: &[&str]) -> bool {
 }
 
 /// Reports that the running test, or a part of it, is left out.
-#[expect(clippy::print_stdout, reason = "libtest attributes captured output to its test")]
 pub fn skip(reason: &str) {
     println!("skipped: {reason}");
 }

@@ -2,7 +2,6 @@
 //! does and tries to get out (`tests/src/bin/confined.rs`), as root and as somebody else.
 //!
 //! What Landlock refuses is looked at only where the kernel has it; otherwise the test says so.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};

@@ -1,5 +1,4 @@
 //! The index of git as git itself writes it (traps T9 and T20).
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,4 @@
 //! The links between the documents lead somewhere.
-#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use std::collections::BTreeSet;
 use std::fs;

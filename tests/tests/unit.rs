@@ -1,5 +1,4 @@
 //! The unit of systemd, looked at by `systemd-analyze`.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};

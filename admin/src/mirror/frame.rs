@@ -57,7 +57,8 @@ fn read<T: DeserializeOwned>(stream: &mut impl Read, bytes_max: usize) -> io::Re
 }
 
 fn write(stream: &mut impl Write, message: &impl Serialize, bytes_max: usize) -> io::Result<()> {
-    let mut frame = postcard::to_extend(message, vec![0; 4]).map_err(|_| malformed())?;
+    let mut frame = vec![0; 4];
+    postcard::to_extend(message, &mut frame).map_err(|_| malformed())?;
     let (head, body) = frame.split_first_chunk_mut::<4>().ok_or_else(malformed)?;
     let length = u32::try_from(body.len()).ok().filter(|_| body.len() <= bytes_max);
     *head = length.ok_or_else(too_long)?.to_be_bytes();

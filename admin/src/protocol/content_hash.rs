@@ -17,7 +17,7 @@ impl ContentHash {
             return None;
         }
         let mut hash = [0; 32];
-        for (byte, pair) in hash.iter_mut().zip(digits.chunks_exact(2)) {
+        for (byte, pair) in hash.iter_mut().zip(digits.as_chunks::<2>().0) {
             *byte = hex_byte(pair)?;
         }
         Some(Self(hash))

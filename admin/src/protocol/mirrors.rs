@@ -49,7 +49,7 @@ impl fmt::Display for MirrorRequest {
         match self {
             Self::Revoke(name) => write!(f, "MIRROR REVOKE {name}"),
             Self::Token(TokenTerms { directory, name, lifetime, uses }) => {
-                let name = name.as_ref().map(|name| format!(" for {name}")).unwrap_or_default();
+                let name = name.as_ref().map_or_default(|name| format!(" for {name}"));
                 let (seconds, path) = (lifetime.as_secs(), path_words(directory));
                 write!(f, "MIRROR TOKEN{name} ttl {seconds}s uses {uses}{path}")
             }

@@ -131,7 +131,7 @@ fn say(request: &Request, form: Form) -> String {
                 Take::Theirs => "theirs",
                 Take::Both => "both",
             };
-            let seen = seen.map(|(file, copy)| format!("+{file},{copy} ")).unwrap_or_default();
+            let seen = seen.map_or_default(|(file, copy)| format!("+{file},{copy} "));
             format!("RESOLVE {take} {seen}{}", say_path(path))
         }
         Request::File(..) => unreachable!("no line is parsed to one: it is a `FileCommand`"),
@@ -209,7 +209,7 @@ fn say_token(request: &TokenRequest, form: Form) -> String {
     match request {
         TokenRequest::Create { name, lifetime, uses, is_witness } => {
             let kind = if *is_witness { " witness" } else { "" };
-            let name = name.as_ref().map(|name| format!(" for {name}")).unwrap_or_default();
+            let name = name.as_ref().map_or_default(|name| format!(" for {name}"));
             format!("TOKEN CREATE{kind}{name} ttl {}s uses {uses}", lifetime.as_secs())
         }
         TokenRequest::List if form == Form::Json => "TOKEN LIST json".into(),

@@ -100,7 +100,7 @@ impl ServiceBrief {
             name: escaped(&status.label()).into_owned(),
             availability,
             host: escaped(&status.writer).into_owned(),
-            addresses: condition.map(|it| it.addresses).unwrap_or_default(),
+            addresses: condition.map_or_default(|it| it.addresses),
             maintenance_until_ms,
         }
     }

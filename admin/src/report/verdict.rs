@@ -130,7 +130,7 @@ mod tests {
         let mut report = healthy();
         change(report.nodes[2].vitals.as_mut().unwrap());
         let (verdict, reasons) = judge(&report);
-        (verdict, reasons.last().map(ToString::to_string).unwrap_or_default())
+        (verdict, reasons.last().map_or_default(ToString::to_string))
     }
 
     #[test]

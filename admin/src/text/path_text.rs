@@ -120,8 +120,8 @@ pub fn last_argument(text: &str) -> String {
     let is_blank = |char: char| char.is_ascii_whitespace();
     let (rest, middle) = (text.trim_start_matches(is_blank), text.trim_matches(is_blank));
     let escape = |blanks: &str| blanks.replace(' ', "\\x20").replace('\x0c', "\\x0c");
-    let before = text.strip_suffix(rest).map(escape).unwrap_or_default();
-    let behind = rest.strip_prefix(middle).map(escape).unwrap_or_default();
+    let before = text.strip_suffix(rest).map_or_default(escape);
+    let behind = rest.strip_prefix(middle).map_or_default(escape);
     format!("{before}{middle}{behind}")
 }
 

@@ -74,7 +74,7 @@ impl FakeFiles {
                 let version = |(path, index): (RelPath, Index)| {
                     self.versions.get(&(path, index.get())).unwrap().clone()
                 };
-                self.drafts.insert(self.last_draft, from.map(version).unwrap_or_default());
+                self.drafts.insert(self.last_draft, from.map_or_default(version));
                 FileAnswer::Draft(DraftId(self.last_draft))
             }
             FileQuery::WriteDraft { draft, offset, data } => self.write(draft, offset, &data),

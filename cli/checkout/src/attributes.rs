@@ -138,7 +138,7 @@ impl HostRights {
 
     pub(crate) fn mark(&self, entry: &WantedEntry) -> RightsMark {
         let way = (self.mapping() == AccountMapping::ByNumber, self.keeps_owners, self.user.0.uid);
-        let mut bytes = postcard::to_allocvec(&(way, &entry.attributes)).unwrap_or_default();
+        let mut bytes = postcard::to_vec(&(way, &entry.attributes)).unwrap_or_default();
         bytes.extend(
             self.in_use
                 .numbers_of(entry)

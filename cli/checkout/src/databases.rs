@@ -102,7 +102,7 @@ impl WaitingDatabases {
 
 /// The failure for a database that cannot be changed now.
 pub(crate) fn hindered(dir: &Dir, name: &Name, why: &DatabaseWait) -> CopyFailure {
-    let user = user_of(dir, name).map(|user| format!("; {user} is using it")).unwrap_or_default();
+    let user = user_of(dir, name).map_or_default(|user| format!("; {user} is using it"));
     let path = dir.path().join(name);
     CopyFailure::Host(format!("the SQLite database '{path}' {why}{user}: {}", why.remedy()))
 }

@@ -285,7 +285,7 @@ impl WrittenFiles {
 }
 
 fn encode(record: &LedgerRecord, bytes: &mut Vec<u8>) {
-    bytes.extend(postcard::to_allocvec(record).unwrap_or_default());
+    bytes.extend(postcard::to_vec(record).unwrap_or_default());
 }
 
 fn length(bytes: &[u8]) -> u64 {

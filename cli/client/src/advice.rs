@@ -80,9 +80,7 @@ impl SharedFlags {
         if self.chooses_node() {
             let flags = self.clone();
             subject::set(move || {
-                Session::find(&flags, &[])
-                    .map(|it| it.adviser_from(&flags, None))
-                    .unwrap_or_default()
+                Session::find(&flags, &[]).map_or_default(|it| it.adviser_from(&flags, None))
             });
         }
     }

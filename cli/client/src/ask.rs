@@ -151,7 +151,7 @@ fn stranger_warning(uid: Uid) -> Option<String> {
 /// # Errors
 /// If the text names no address.
 pub fn resolve(text: &str) -> Result<SocketAddr, CliError> {
-    let all: Vec<SocketAddr> = text.to_socket_addrs().map(Iterator::collect).unwrap_or_default();
+    let all: Vec<SocketAddr> = text.to_socket_addrs().map_or_default(Iterator::collect);
     let accepts = |address: &&SocketAddr| {
         all.len() == 1 || TcpStream::connect_timeout(address, CONNECT).is_ok()
     };

@@ -49,7 +49,6 @@ pub fn is_asked_for(words: &[OsString]) -> bool {
 }
 
 /// Answers questions until the daemon is gone.
-#[must_use]
 pub fn serve() -> ExitCode {
     // Under the unit of systemd, becoming nobody takes no capability away (`no-setuid-fixup`).
     if !sandbox::give_up_all_capabilities() {

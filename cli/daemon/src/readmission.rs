@@ -77,8 +77,8 @@ impl std::error::Error for MarkedAsClone {}
 
 impl Readmission {
     pub(crate) fn new(identity: Option<&Identity>, why: String, members: &Members) -> Self {
-        let number = identity.map(|identity| identity.node).unwrap_or_default();
-        let cluster = identity.map(|identity| identity.cluster).unwrap_or_default();
+        let number = identity.map_or_default(|identity| identity.node);
+        let cluster = identity.map_or_default(|identity| identity.cluster);
         let others = members.peers().filter(|member| member.id != number);
         let seeds = others.filter_map(seed).collect();
         Self { number, cluster, why, seeds, joined: None, is_clone: false }

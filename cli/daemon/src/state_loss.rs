@@ -72,7 +72,7 @@ pub(super) fn index_error(error: &Fatal, state_loss: &StateLoss) -> AnyError {
     }
     let why = format!("index.redb is damaged ({why})");
     let log = Survivor::open(state_loss.disk.clone());
-    state_loss.mark(why.clone(), &log.map(|log| log.members().clone()).unwrap_or_default());
+    state_loss.mark(why.clone(), &log.map_or_default(|log| log.members().clone()));
     if state_loss.lost.load(Ordering::Acquire) {
         return why.into();
     }

@@ -90,7 +90,7 @@ pub(crate) fn of(
     let unlike = report.servers().count().saturating_sub(same + 1);
     report.counters.insert(OTHER_PATHS.to_owned(), u64::try_from(unlike).unwrap_or(u64::MAX));
     let vitals = || own_node_status(store, Some(&log), watch.as_ref(), alarms);
-    let mut nodes = others.map(|others| nodes(&report, &log, vitals(), others)).unwrap_or_default();
+    let mut nodes = others.map_or_default(|others| nodes(&report, &log, vitals(), others));
     let mut mirrors =
         mirror_status::merged(store.mirrors.clone(), take_mirrors(&mut nodes), log.commit);
     let contacts = take_contacts(&mut nodes);
@@ -226,7 +226,7 @@ fn all_alarms(
     // The store's come last, since only their number is open.
     [
         state.get().into_iter().chain(state.of_services(&store.writers)).collect(),
-        log.map(alarms).unwrap_or_default(),
+        log.map_or_default(alarms),
         unwatched,
         store.alarms.clone(),
     ]
@@ -242,7 +242,7 @@ fn own_node_status(
     // These are not among this node's own alarms: an offline member has one too, which the list of problems drops.
     let stalls = log.iter().flat_map(|log| &log.members).filter_map(stalled);
     // Nor are these. They come first, since a long list is cut, and `OK` must not depend on that.
-    let of_witness = log.map(redundancy::alarms).unwrap_or_default();
+    let of_witness = log.map_or_default(redundancy::alarms);
     let parts = pending(store, watch);
     NodeStatus {
         version: VERSION.to_owned(),

@@ -312,7 +312,7 @@ impl HookAttempt<'_, '_> {
         // A person's request goes ahead in spite of a host that failed and went down. So does a host that has failed
         // itself, or two of them would stop each other forever.
         let has_failed = self.journal.memory().is_command_failing;
-        let heeded = Some(last_change).filter(|_| !has_failed && self.batch.request.is_none());
+        let heeded = (!has_failed && self.batch.request.is_none()).then_some(last_change);
         let ([short, long], inbox) = (TURN_PAUSES, self.launcher.inbox);
         let mut was_stopped = false;
         loop {

@@ -69,7 +69,7 @@ impl<'a> HookJournal<'a> {
         hook: &'a Hook,
         directory: Option<&'a HookStateDirectory>,
     ) -> Result<Self, CliError> {
-        let mut memory = directory.map(HookStateDirectory::load).unwrap_or_default();
+        let mut memory = directory.map_or_default(HookStateDirectory::load);
         let fingerprint = hook.job.fingerprint();
         if memory.fingerprint != fingerprint {
             (memory.fingerprint, memory.done_index, memory.failure) = (fingerprint, 0, None);

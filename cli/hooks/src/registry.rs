@@ -368,7 +368,7 @@ mod tests {
             let files = registry.files_for(Some(&folder), "a");
             files.write(&definition).unwrap();
             assert_eq!(registry.definitions().unwrap(), [(files.clone(), definition.clone())]);
-            files.hook(&definition).err().map(|error| error.to_string()).unwrap_or_default()
+            files.hook(&definition).err().map_or_default(|error| error.to_string())
         };
         let job = HookJob::example("site");
         fs::set_permissions(&top, fs::Permissions::from_mode(0o755)).unwrap();

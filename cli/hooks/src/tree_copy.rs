@@ -173,7 +173,7 @@ impl<'a> CopySource<'a> {
             .position()
             .map(|it| it.index)
             .filter(|since| *since < self.index && status.role != Role::Mirror);
-        let changes = since.map(|since| self.changes(since)).unwrap_or_default();
+        let changes = since.map_or_default(|since| self.changes(since));
         let position = TreePosition { cluster: ClusterId::default(), epoch: 0, index: self.index };
         let (root, mut entries) = (RelPath::root(), self.entries.clone());
         let model = self

@@ -113,7 +113,7 @@ pub fn is_of_mirror(state: &Path) -> bool {
 #[must_use]
 pub fn mirror_adviser(folder: &Path, state: &Path) -> Adviser {
     let hello = load(state).ok().and_then(|known| known.hello);
-    let cluster_id = hello.map(|it| it.cluster.to_string()).unwrap_or_default();
+    let cluster_id = hello.map_or_default(|it| it.cluster.to_string());
     Adviser { folder: Some(folder.to_owned()), cluster_id, ..Adviser::default() }
 }
 

@@ -332,8 +332,7 @@ impl Uplink {
         // With a token of another cluster, the nodes of the former one must not answer first.
         let is_meant =
             |hello: &&Hello| self.new_token().is_none_or(|it| it.cluster == hello.cluster);
-        let mut nodes =
-            self.hello().filter(is_meant).map(|hello| hello.nodes.clone()).unwrap_or_default();
+        let mut nodes = self.hello().filter(is_meant).map_or_default(|hello| hello.nodes.clone());
         let listed_count = nodes.len();
         let of_token =
             self.token.as_ref().map(|it| NodeAddress { address: it.address.clone(), key: it.key });

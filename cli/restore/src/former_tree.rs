@@ -36,7 +36,7 @@ pub(crate) fn former_tree(
     later: LaterItems,
     now: u64,
 ) -> FormerTree {
-    let parent = top.split().map(|(parent, _)| parent).unwrap_or_default();
+    let parent = top.split().map_or_default(|(parent, _)| parent);
     let (above_then, above_now) = (then.along(&parent), present.along(&parent));
     let (tree, passed) = (FormerTree::default(), BTreeSet::new());
     let mut matching = Matching { then, present, later, tree, passed };

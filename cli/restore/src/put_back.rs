@@ -231,7 +231,7 @@ impl Deletions {
 
     /// The directories get their times from before the first deletion, which changed them.
     fn into_comebacks<N: PastSource>(self, node: &mut N) -> Result<Vec<Comeback>, N::Error> {
-        let start = self.oldest.map(|(index, ..)| previous(index)).unwrap_or_default();
+        let start = self.oldest.map_or_default(|(index, ..)| previous(index));
         let mut back: Vec<_> = self.back.into_values().collect();
         for one in back.iter_mut().filter(|it| it.entry.body == Body::Directory) {
             if let Some(then) =

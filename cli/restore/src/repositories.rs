@@ -76,7 +76,7 @@ pub(crate) fn partly_undone<N: PastSource>(
 
 /// Whether an item loses or regains its place or its content. Other modes and owners break no reference.
 fn is_structural(known: &Known, wish: &Wish) -> bool {
-    let now = Some(&known.last).filter(|_| known.exists);
+    let now = known.exists.then_some(&known.last);
     let [now, wished] =
         [now, wish.item.as_ref()].map(|item| item.map(|it| (it.place(), &it.data.body)));
     now != wished

@@ -143,5 +143,5 @@ pub(crate) fn previous(index: Index) -> Index {
 
 /// The directory of a path; the top for the top.
 pub(crate) fn parent(path: &RelPath) -> RelPath {
-    path.split().map(|(parent, _)| parent).unwrap_or_default()
+    path.split().map_or_default(|(parent, _)| parent)
 }

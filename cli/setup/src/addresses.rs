@@ -75,7 +75,7 @@ pub(super) fn parse(trie: &str, routes: &str, inet6: &str) -> Vec<Address> {
 fn placed(ip: Ipv4Addr, networks: &[Network]) -> Address {
     let is_its = |network: &&Network| ip.to_bits() & network.mask == network.first;
     let network = networks.iter().filter(is_its).max_by_key(|network| network.mask);
-    let interface = network.map(|network| network.interface.clone()).unwrap_or_default();
+    let interface = network.map_or_default(|network| network.interface.clone());
     let prefix = network.map_or(32, |one| one.mask.count_ones());
     Address { ip: ip.into(), interface, prefix, is_of_service: false }
 }

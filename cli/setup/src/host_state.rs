@@ -78,7 +78,7 @@ impl HostState {
         let place = request.folder.as_ref().or(known.map(|node| &node.options.data_dir));
         let has_state = |state: PathBuf| host.has(&state.join(IDENTITY));
         Ok(Self {
-            mount: place.map(|place| host.mount_of(place)).unwrap_or_default(),
+            mount: place.map_or_default(|place| host.mount_of(place)),
             has_state_beside: place
                 .and_then(|it| default_state_dir(it).ok())
                 .is_some_and(has_state),

@@ -114,7 +114,7 @@ pub(super) fn choose(
     let Some(port) = said else { return next() };
     let options = settings(port)?;
     let Some(clash) = clash(&options) else { return Ok(options) };
-    let who = taken.get(&clash).map(String::as_str).unwrap_or_default();
+    let who = taken.get(&clash).map_or_default(String::as_str);
     let why = if clash == port {
         format!("it is used by {who}")
     } else {

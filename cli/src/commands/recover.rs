@@ -395,7 +395,7 @@ fn found_anew(survivor: Survivor<RealDisk>) -> Result<Recreated, CliError> {
     let (me, members) = (survivor.identity().node, survivor.members());
     let name = survivor.identity().name.clone();
     let listed = members.peers().find(|member| member.id == me);
-    let address = listed.map(|member| member.address.clone()).unwrap_or_default();
+    let address = listed.map_or_default(|member| member.address.clone());
     let witness = members.peers().find(|member| member.id.is_witness());
     let of_witness = witness.map(|Member { name, .. }| {
         format!(" The witness {name} needs a new token, from `pickbox token create --witness --node {name}` once this host runs.")

@@ -74,8 +74,7 @@ pub(crate) fn run(arguments: &ResolveArguments, shared: &SharedFlags) -> Result<
     let session = folder_of_conflict(arguments, word, shared)?;
     let path = path_in(&session, word)?;
     if is_one_request {
-        let seen =
-            seen.as_ref().map(|seen| format!("+{} ", last_argument(seen))).unwrap_or_default();
+        let seen = seen.as_ref().map_or_default(|seen| format!("+{} ", last_argument(seen)));
         let index = request(&session, take, &seen, &path)?;
         match shared.output() {
             Output::Json => show(format!("{{\"index\":{index}}}\n").as_bytes())?,

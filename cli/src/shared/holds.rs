@@ -151,8 +151,7 @@ fn advice(hold: &HoldReport, flags: &str) -> String {
     } else {
         format!("deleted on {node}")
     };
-    let undo =
-        undo_command(hold).map(|command| format!("\n  {command}{flags}")).unwrap_or_default();
+    let undo = undo_command(hold).map_or_default(|command| format!("\n  {command}{flags}"));
     format!(
         "\n{id}: {files} files were {what}. The other hosts still have them.\n\
          To replicate the changes:\n  pickbox approve {id}{flags}\nTo restore the files:\n  pickbox reject {id}{flags}{undo}\n"

@@ -62,7 +62,7 @@ impl Receivers {
         };
         let mirrors = if self.mirrors { " and mirror" } else { "" };
         let hooks = if self.hooks { ", and their hooks have run" } else { "" };
-        let up_to = index.map(|index| format!(" up to index {index}")).unwrap_or_default();
+        let up_to = index.map_or_default(|index| format!(" up to index {index}"));
         format!("Every host{mirrors} has all changes{of}{up_to}{hooks}.\n")
     }
 }

@@ -183,7 +183,7 @@ impl AddressClaim<'_> {
         let Some(node) = node else { return Ok(None) };
         let members = fetch_status(self.target)?.members;
         let member = members.iter().find(|it| it.node_id == *node);
-        let own = member.map(|it| ips_of(&it.address)).unwrap_or_default();
+        let own = member.map_or_default(|it| ips_of(&it.address));
         Ok(Some(Writer { node: node.clone(), own }))
     }
 }

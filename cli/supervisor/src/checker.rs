@@ -268,7 +268,7 @@ impl WorkMeter {
             return false;
         }
         let (present, mut used) = (read(), Usage::default());
-        let former = self.last.take().map(|(_, it)| it).unwrap_or_default();
+        let former = self.last.take().map_or_default(|(_, it)| it);
         for (pid, usage) in &present {
             let before = former.get(pid).copied().unwrap_or_default();
             used.ticks += usage.ticks.saturating_sub(before.ticks);

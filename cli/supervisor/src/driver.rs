@@ -195,7 +195,7 @@ impl Driver<'_> {
     }
 
     fn health(&self) -> Health {
-        let (check, worked_at) = self.checker.as_ref().map(Checker::findings).unwrap_or_default();
+        let (check, worked_at) = self.checker.as_ref().map_or_default(Checker::findings);
         let link = self.keeper.as_ref().and_then(AddressKeeper::trouble);
         let defects =
             [self.lookout.defect(), link.map(|text| Defect { kind: DefectKind::Link, text })];
@@ -350,7 +350,7 @@ impl Driver<'_> {
             report: self.service.unit().and_then(Unit::check_report),
             extent: self.service.extent(job.group(), self.cgroup.as_ref()),
             place: self.place(),
-            pauses: self.pauser.as_ref().map(Pauser::clock).unwrap_or_default(),
+            pauses: self.pauser.as_ref().map_or_default(Pauser::clock),
             origin: self.origin,
         })?);
         Ok(())

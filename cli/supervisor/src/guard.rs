@@ -124,7 +124,6 @@ pub fn is_asked_for(words: &[OsString]) -> bool {
 }
 
 /// Guards the group of this process. It ends with the group.
-#[must_use]
 pub fn serve() -> ExitCode {
     let input = io::stdin();
     if getpgrp() != getpid() || input.is_terminal() || SigSet::all().thread_block().is_err() {

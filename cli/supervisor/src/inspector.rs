@@ -163,7 +163,7 @@ fn accepts_other_hosts(own: &[ProcessStat]) -> bool {
     processes::all().filter(|it| own.iter().any(|own| own.pid == it.pid.cast_signed())).any(
         |process| {
             let mut links = process.descriptors().filter_map(|it| it.link.read_link().ok());
-            process.path().join("ns/net").read_link().ok().is_some_and(|it| Some(it) != network)
+            process.path().join("ns/net").read_link().is_ok_and(|it| Some(it) != network)
                 || links.any(|it| sockets.contains(&*it.to_string_lossy()))
         },
     )

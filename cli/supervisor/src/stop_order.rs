@@ -40,7 +40,6 @@ pub fn is_asked_for(words: &[OsString]) -> bool {
 }
 
 /// Waits while the daemon runs, and systemd is stopping any supervisor of this host.
-#[must_use]
 pub fn serve() -> ExitCode {
     let daemon = std::env::var("MAINPID").ok().and_then(|it| ProcessStat::of(it.parse().ok()?));
     let (notifier, start) = (Notifier::from_environment(), clock::now());

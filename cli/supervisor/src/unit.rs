@@ -181,12 +181,12 @@ impl Unit {
     }
 
     fn read_layout(&self) -> ServiceLayout {
-        self.note_name().map(|it| ServiceLayout::read(&Host::real(), it)).unwrap_or_default()
+        self.note_name().map_or_default(|it| ServiceLayout::read(&Host::real(), it))
     }
 
     fn find_units(&mut self) -> Result<(), CliError> {
         let host = Host::real();
-        self.data = self.note_name().map(|it| data_paths(&host, it)).unwrap_or_default();
+        self.data = self.note_name().map_or_default(|it| data_paths(&host, it));
         self.service_units =
             ServiceUnits::find(&host, &self.name, &self.layout.units(&self.name), &self.data)?;
         for trigger in self.service_units.all.iter_mut().filter(|it| it.role == Role::Trigger) {
@@ -235,7 +235,7 @@ impl Unit {
         self.failure = None;
         let _ = self.check_report().map(fs::remove_file);
         let directory = String::from_utf8_lossy(directory.as_bytes()).into_owned();
-        let mounts = folder.map(|it| self.layout.mounts(&it.join(&directory))).unwrap_or_default();
+        let mounts = folder.map_or_default(|it| self.layout.mounts(&it.join(&directory)));
         if let Some(mount) = mounts.iter().find(|it| !it.is_in_place()) {
             let (place, point) = (mount.place.display(), mount.point.display());
             return Err(io::Error::other(format!("{place} is not mounted at {point}")));
@@ -279,7 +279,7 @@ impl Unit {
     }
 
     pub(crate) fn progress(&mut self) -> Progress {
-        self.link.as_mut().map(RunnerLink::progress).unwrap_or_default()
+        self.link.as_mut().map_or_default(RunnerLink::progress)
     }
 
     pub(crate) fn set_maintenance(&mut self, is_on: bool) {

@@ -57,9 +57,9 @@ mod tests {
     fn bytes_in_one_piece_look_as_one_by_one() {
         for length in [0, 1, 127, 128, 100_000] {
             let data: Vec<u8> = vec![0xa5; length];
-            let one_by_one = postcard::to_allocvec(&(1_u8, &data)).unwrap();
+            let one_by_one = postcard::to_vec(&(1_u8, &data)).unwrap();
             let payload = Payload::Data(data);
-            assert_eq!(postcard::to_allocvec(&payload).unwrap(), one_by_one);
+            assert_eq!(postcard::to_vec(&payload).unwrap(), one_by_one);
             assert_eq!(postcard::from_bytes::<Payload>(&one_by_one).unwrap(), payload);
         }
     }

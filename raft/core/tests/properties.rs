@@ -459,7 +459,7 @@ mod tests {
         for body in [append, commit, Body::TimeoutNow] {
             let message =
                 Message { from: NodeId::new(1), to: NodeId::new(2), term: Term::new(3), body };
-            let bytes = postcard::to_allocvec(&message).unwrap();
+            let bytes = postcard::to_vec(&message).unwrap();
             assert_eq!(postcard::from_bytes::<Message>(&bytes).unwrap(), message);
         }
     }

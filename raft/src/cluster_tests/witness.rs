@@ -97,12 +97,12 @@ impl StandIn {
     }
 
     fn send(&self, message: &Message) {
-        let payload = postcard::to_allocvec(message).unwrap();
+        let payload = postcard::to_vec(message).unwrap();
         self.node.order(Order::Send(self.leader, FrameKind::Control, payload));
     }
 
     fn request(&self, request: &ForwardedRequest) {
-        let payload = postcard::to_allocvec(request).unwrap();
+        let payload = postcard::to_vec(request).unwrap();
         self.node.order(Order::Send(self.leader, FrameKind::ForwardedRequest, payload));
     }
 

@@ -627,10 +627,9 @@ impl Consensus {
             return;
         }
         // A buffer that grows would copy the entries several times.
-        let room =
-            Vec::with_capacity(postcard::experimental::serialized_size(message).unwrap_or(0));
+        let mut payload = Vec::with_capacity(postcard::serialized_size(message).unwrap_or(0));
         // Serializing our own types into memory cannot fail.
-        let Ok(payload) = postcard::to_extend(message, room) else { return };
+        let Ok(()) = postcard::to_extend(message, &mut payload) else { return };
         let control = payload.len() <= CONTROL_BYTES_MAX;
         let kind = if control { FrameKind::Control } else { FrameKind::Entries };
         self.transport.send(message.to, kind, payload);
@@ -665,13 +664,9 @@ impl Consensus {
                 connected: own || self.is_in_touch(member.id),
                 version: self.transport.version(member.id),
                 clone_at: self.transport.clone_of(member.id).map(str::to_owned),
-                matched: peer.map(|peer| peer.matched).unwrap_or_default(),
-                applied: if own {
-                    self.applied
-                } else {
-                    peer.map(|p| p.applied).unwrap_or_default()
-                },
-                placed: if own { self.placed } else { peer.map(|p| p.placed).unwrap_or_default() },
+                matched: peer.map_or_default(|peer| peer.matched),
+                applied: if own { self.applied } else { peer.map_or_default(|p| p.applied) },
+                placed: if own { self.placed } else { peer.map_or_default(|p| p.placed) },
                 stall: self.stall_of(member.id),
             }
         });
@@ -718,7 +713,7 @@ impl Consensus {
         let me = self.core.id();
         let removed = self.core.committed_members().has_removed(me);
         let at = self.core.committed_members().departed.iter().find(|departed| departed.id == me);
-        let at = at.map(|departed| departed.at).unwrap_or_default();
+        let at = at.map_or_default(|departed| departed.at);
         let removed = removed.then(|| rejections::removed(self.transport.me(), at));
         let (me, follows) = (self.transport.me(), self.core.leader().is_some());
         let refused = self.rejections.alarms(RejectionContext { me, follows, now: clock::now() });

@@ -267,7 +267,7 @@ impl Consensus {
     }
 
     pub(super) fn send_forwarded(&mut self, to: NodeId, message: &ForwardedRequest) {
-        if let Ok(payload) = postcard::to_allocvec(message) {
+        if let Ok(payload) = postcard::to_vec(message) {
             self.transport.send(to, FrameKind::ForwardedRequest, payload);
         }
     }

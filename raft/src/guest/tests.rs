@@ -105,7 +105,7 @@ fn a_node_that_is_behind_lets_a_guest_wait_instead_of_refusing_it() {
 fn a_confirmed_list_refuses_unknown_keys_and_tokens_for_good() {
     for has_token in [false, true] {
         let gate = Gate::open();
-        let dialing = gate.dial(8, Some(&gate.token()).filter(|_| has_token));
+        let dialing = gate.dial(8, has_token.then_some(&gate.token()));
         gate.confirm(GuestList { tokens: [gate.token().public_key()].into(), ..listing(9) });
         assert!(matches!(dialing.join().unwrap(), Err(DialError::Refused(_))));
         assert!(gate.door.arrivals.is_empty());

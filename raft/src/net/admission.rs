@@ -117,7 +117,7 @@ mod tests {
 
     fn request(token: Option<&Token>, exporter: &[u8; 32]) -> JoinRequest {
         JoinRequest {
-            cluster: token.map(|token| token.cluster).unwrap_or_default(),
+            cluster: token.map_or_default(|token| token.cluster),
             token: token.map_or([0; 32], Token::public_key),
             proof: token.map_or([0; 64], |token| token.prove(exporter, KEY)),
             name: "node4".into(),

@@ -367,7 +367,7 @@ pub(crate) enum JoinReply {
 
 /// Encodes a value as a frame.
 pub(crate) fn encode<T: Serialize>(kind: FrameKind, value: &T) -> Option<Frame> {
-    Frame::new(kind, postcard::to_allocvec(value).ok()?)
+    Frame::new(kind, postcard::to_vec(value).ok()?)
 }
 
 /// Encodes a [`Hello`] or a [`Welcome`] for this protocol.

@@ -53,12 +53,9 @@ impl Outbox {
         let mut slices = [IoSlice::new(&[]); 2 * BATCH_FRAMES];
         let mut skip = self.sent;
         let mut count = 0;
-        for (pair, frame) in slices.chunks_exact_mut(2).zip(&self.frames) {
+        for (pair, frame) in slices.as_chunks_mut::<2>().0.iter_mut().zip(&self.frames) {
             let (header, payload) = unsent(frame, skip);
-            if let [first, second] = pair {
-                *first = IoSlice::new(header);
-                *second = IoSlice::new(payload);
-            }
+            *pair = [IoSlice::new(header), IoSlice::new(payload)];
             skip = 0;
             count += 2;
         }

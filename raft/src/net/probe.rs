@@ -144,7 +144,7 @@ pub fn join_request_example() -> Vec<u8> {
         address: "10.0.0.4:8001".into(),
         is_witness: false,
     };
-    request.encode().map(Vec::from).unwrap_or_default()
+    request.encode().map_or_default(Vec::from)
 }
 
 fn node(id: u64) -> LocalNode {

@@ -44,6 +44,10 @@ pub(crate) fn of_joiners() -> Vec<Vec<u8>> {
     vec![JOIN.to_vec()]
 }
 
+#[expect(
+    deprecated,
+    reason = "it is so for lacking a post-quantum key exchange, which no released version has either"
+)]
 fn provider() -> Arc<CryptoProvider> {
     use rustls::crypto::ring;
     Arc::new(CryptoProvider {

@@ -581,7 +581,7 @@ impl Transport {
         if let Some(held_back) = self.refusal_limiter.allow(source, clock::now()) {
             let Hello { cluster, from, name, to, .. } = &greeted.hello;
             let protocol = greeted.protocol;
-            let version = greeted.version.as_ref().map(ToString::to_string).unwrap_or_default();
+            let version = greeted.version.as_ref().map_or_default(ToString::to_string);
             log::warn!(
                 target: "audit",
                 "event=peer_refused peer={} key={} from={from} name={name:?} to={to} cluster={cluster} \

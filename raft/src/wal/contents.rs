@@ -56,7 +56,7 @@ impl Contents {
 
     /// The members as of the last entry.
     pub(super) fn members(&self) -> Members {
-        self.members.back().map(|(_, members)| members.clone()).unwrap_or_default()
+        self.members.back().map_or_default(|(_, members)| members.clone())
     }
 
     /// Whether this is the position of an entry of the log.
@@ -97,7 +97,7 @@ impl Contents {
     pub(super) fn cut(&self, from: Index) -> Cut {
         let last = self.position(from.previous());
         let before = self.members.iter().rev().find(|(at, _)| *at < from);
-        let members = before.map(|(_, members)| members.clone()).unwrap_or_default();
+        let members = before.map_or_default(|(_, members)| members.clone());
         Cut { last, members }
     }
 

@@ -468,10 +468,11 @@ impl<D: Disk> Wal<D> {
     }
 
     fn encode_payload(&mut self, value: &impl Serialize) -> Result<usize, WalError> {
-        let mut scratch = std::mem::take(&mut self.scratch);
-        scratch.clear();
+        self.scratch.clear();
         // Serializing our own types into memory cannot fail.
-        self.scratch = postcard::to_extend(value, scratch).unwrap_or_default();
+        if postcard::to_extend(value, &mut self.scratch).is_err() {
+            self.scratch.clear();
+        }
         let bytes = self.scratch.len();
         let room = usize::try_from(self.options.segment_bytes - RECORDS_FROM).unwrap_or(usize::MAX);
         let bytes_max = (room - HEADER_BYTES).min(PAYLOAD_BYTES_MAX);

@@ -62,7 +62,7 @@ fn kind_of(number: u8) -> RecordKind {
 
 fn encode(body: &RecordBody) -> Vec<u8> {
     fn of(value: &impl Serialize) -> Vec<u8> {
-        postcard::to_allocvec(value).unwrap_or_default()
+        postcard::to_vec(value).unwrap_or_default()
     }
     match body {
         RecordBody::Head(head) => of(head),

@@ -109,7 +109,7 @@ impl<'a, F: DiskFile> Reader<'a, F> {
         let chunk = left.min(CHUNK_BYTES);
         // The nonce is at offset 8 of a header.
         let words = self.bytes(u64::from(from), chunk + ALIGNMENT)?;
-        let words = words.get(ALIGNMENT..).unwrap_or_default().chunks_exact(ALIGNMENT);
+        let (words, _) = words.get(ALIGNMENT..).unwrap_or_default().as_chunks::<ALIGNMENT>();
         let starts = (from..).step_by(ALIGNMENT);
         Ok(starts.zip(words).filter(|(_, word)| **word == nonce).map(|(at, _)| at).collect())
     }

@@ -455,7 +455,7 @@ impl<'a, 't> Namespace<'a, 't> {
 
     fn prune(&mut self, before_wall_ms: u64) -> Result<Outcome, IndexError> {
         let end = [BY_TIME, &before_wall_ms.to_be_bytes()].concat();
-        let old = self.tables.history_keys.range::<&[u8]>(BY_TIME..end.as_slice())?;
+        let old = self.tables.history_keys.range(BY_TIME..end.as_slice())?;
         let old = old.take(PRUNE_ROWS_MAX).map(|row| {
             let (key, _) = row?;
             let tail = key.value().get(BY_TIME.len() + size_of::<u64>()..);

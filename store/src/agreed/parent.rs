@@ -51,7 +51,7 @@ impl Namespace<'_, '_> {
         {
             return Ok(ParentPlan::there(id));
         }
-        let parent = at.path.split().map(|(parent, _)| parent).unwrap_or_default();
+        let parent = at.path.split().map_or_default(|(parent, _)| parent);
         Ok(ParentPlan { gone: named, ..self.plan_path(&parent, Blocked::Beside)? })
     }
 

@@ -49,7 +49,7 @@ pub fn encode(change: &Change, level: Level) -> Result<Vec<u8>, TooLarge> {
         _ => vec![PAYLOAD_FORMAT],
     };
     // A buffer that grows would copy the contents several times.
-    bytes.reserve_exact(postcard::experimental::serialized_size(change).map_err(|_| TooLarge)?);
+    bytes.reserve_exact(postcard::serialized_size(change).map_err(|_| TooLarge)?);
     crate::encoding::append(change, &mut bytes).map_err(|_| TooLarge)?;
     if bytes.len() > CHANGE_BYTES_MAX || change.ops.len() > OPS_MAX {
         return Err(TooLarge);
@@ -224,7 +224,8 @@ mod tests {
     fn compression_lets_no_change_exceed_the_limit() {
         let change = of_one_file(&"x".repeat(CHANGE_BYTES_MAX));
         assert_eq!(encode(&change, Level::LISTS), Err(TooLarge));
-        let bytes = postcard::to_extend(&change, vec![VERSIONED_FORMAT, 0, 2, 0]).unwrap();
+        let mut bytes = vec![VERSIONED_FORMAT, 0, 2, 0];
+        postcard::to_extend(&change, &mut bytes).unwrap();
         assert_eq!(decode(&compressed(&bytes).unwrap()), None);
     }
 

@@ -109,7 +109,7 @@ impl Past {
 
     fn base(&self, id: FileId, age: usize) -> VersionVector {
         let mut known = self.versions.iter().rev().filter(|(of, _)| *of == id);
-        known.nth(age).map(|(_, version)| version.clone()).unwrap_or_default()
+        known.nth(age).map_or_default(|(_, version)| version.clone())
     }
 
     fn place(&self, dir: usize, name: usize) -> Location {

@@ -189,7 +189,7 @@ pub(crate) fn children(
         None => Bound::Included((number, [].as_slice())),
     };
     let mut found = Vec::new();
-    for row in names.range::<(u128, &[u8])>((start, Bound::Unbounded))?.take(limit) {
+    for row in names.range((start, Bound::Unbounded))?.take(limit) {
         let (key, id) = row?;
         let (above, name) = key.value();
         if above != number {

@@ -257,7 +257,7 @@ pub fn encode(message: &Message, payload_bytes: usize) -> Vec<u8> {
     let mut frame = Vec::with_capacity(HEADER_BYTES_MAX.min(256) + payload_bytes);
     frame.push(VERSION);
     // This fails only for a full container or an unsupported type, and there is neither here.
-    postcard::to_extend(message, frame).unwrap_or_default()
+    postcard::to_extend(message, &mut frame).map_or_default(|()| frame)
 }
 
 /// Decodes a frame into the message and the bytes after its header.

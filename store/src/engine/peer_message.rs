@@ -4,7 +4,10 @@
 //! if the log no longer has the entries that it lacks. The members of a cluster are upgraded one by one, so two
 //! versions of Pickbox must be able to read each other's messages.
 
+use std::convert::Infallible;
+
 use pickbox_raft_core::ids::LogPosition;
+use postcard::{DecodeError, DeserializerError, UnexpectedEnd};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::cluster::comparison::StateDigest;
@@ -72,10 +75,12 @@ const LATER_FIELDS: [u8; 32] = [0; 32];
 impl PeerMessage {
     /// Reads a message of this version or another one. Fields that a later version adds are ignored, fields that an
     /// earlier version lacks are zero.
-    pub(in crate::engine) fn read(bytes: &[u8]) -> postcard::Result<Self> {
+    pub(in crate::engine) fn read(
+        bytes: &[u8],
+    ) -> Result<Self, DeserializerError<UnexpectedEnd, Infallible>> {
         match postcard::from_bytes(bytes) {
             // The sender may be an earlier version. Any other error means that the message is unknown or damaged.
-            Err(postcard::Error::DeserializeUnexpectedEnd) => {
+            Err(DeserializerError::Decode(DecodeError::Pop(UnexpectedEnd))) => {
                 postcard::from_bytes(&[bytes, &LATER_FIELDS].concat())
             }
             read => read,

@@ -80,7 +80,7 @@ impl Engine {
         to: NodeId,
         message: &PeerMessage,
     ) -> Result<(), Fatal> {
-        let bytes = postcard::to_allocvec(message).map_err(|_| Fatal::Encode)?;
+        let bytes = postcard::to_vec(message).map_err(|_| Fatal::Encode)?;
         self.out.push_back(Outgoing::Peer(to, bytes));
         Ok(())
     }

@@ -105,7 +105,7 @@ impl Engine {
     /// Stores a row, or removes it if `row` is `None`, and updates all state that depends on it. Returns the file of
     /// the log that was the row's base before.
     fn write_row(&mut self, id: LocalId, row: Option<&Placed>) -> Result<Option<FileId>, Fatal> {
-        log::trace!("event=row id={} {}", id.get(), row.map(in_short).unwrap_or_default());
+        log::trace!("event=row id={} {}", id.get(), row.map_or_default(in_short));
         debug_assert!(row.is_none_or(|row| row.parent != id), "{id:?} is its own directory");
         debug_assert!(
             row.and_then(|row| row.seen.as_ref())

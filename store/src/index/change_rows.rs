@@ -66,7 +66,7 @@ pub(crate) fn last_time_change(
     directory: FileId,
 ) -> Result<Option<Index>, IndexError> {
     let start = directory_time_prefix(directory);
-    let last = keys.range::<&[u8]>(start.as_slice()..end_of(&start).as_slice())?.next_back();
+    let last = keys.range(start.as_slice()..end_of(&start).as_slice())?.next_back();
     last.map(|key| Ok(row_key(key?.0.value())?.index)).transpose()
 }
 
@@ -169,6 +169,6 @@ pub(crate) fn after(
     limit: usize,
 ) -> Result<Vec<ChangeRow>, IndexError> {
     let start = key.to_bytes();
-    let range = rows.range::<&[u8]>((Bound::Excluded(start.as_slice()), Bound::Unbounded))?;
+    let range = rows.range((Bound::Excluded(start.as_slice()), Bound::Unbounded))?;
     range.take(limit).map(|row| decode(row?.1.value())).collect()
 }

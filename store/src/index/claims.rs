@@ -14,7 +14,7 @@ use pickbox_types::past::PinnedContent;
 use pickbox_types::record::{Body, FileId, Record};
 use pickbox_types::services::{ServiceRecord, Services};
 use pickbox_types::snapshots::{NamedSnapshot, SnapshotSet};
-use redb::{ReadOnlyTable, TableError};
+use redb::{ReadOnlyTable, ReadableTable, TableError};
 
 use super::change_rows::{self, BY_PIN, row_key};
 use super::error::IndexError;
@@ -145,7 +145,7 @@ impl Claims {
     pub(crate) fn is_listed(&self, prefix: &[u8]) -> Result<bool, IndexError> {
         let Some(tables) = &self.0 else { return Ok(false) };
         let prefix = [b"c", prefix].concat();
-        let first = tables.history_keys.range::<&[u8]>(prefix.as_slice()..)?.next().transpose()?;
+        let first = tables.history_keys.range(prefix.as_slice()..)?.next().transpose()?;
         Ok(first.is_some_and(|(key, _)| key.value().starts_with(&prefix)))
     }
 
@@ -220,7 +220,7 @@ impl Claims {
         mut visit: impl FnMut(CutClaim) -> Result<(), IndexError>,
     ) -> Result<(), IndexError> {
         let Some(tables) = &self.0 else { return Ok(()) };
-        for key in tables.change_keys.range::<&[u8]>(BY_PIN..)? {
+        for key in tables.change_keys.range(BY_PIN..)? {
             let (key, _) = key?;
             if !key.value().starts_with(BY_PIN) {
                 break;
@@ -324,7 +324,7 @@ impl ClaimTables {
     ) -> Result<Vec<HistoryKey>, IndexError> {
         let first = of.prefix();
         let last = [first.as_slice(), &[u8::MAX; 12]].concat();
-        let keys = self.history_keys.range::<&[u8]>(first.as_slice()..=last.as_slice())?;
+        let keys = self.history_keys.range(first.as_slice()..=last.as_slice())?;
         let read = keys.rev().take(limit).map(|row| {
             let key =
                 row?.0.value().strip_prefix(first.as_slice()).and_then(HistoryKey::from_bytes);

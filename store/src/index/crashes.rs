@@ -1,9 +1,8 @@
 //! Crashes at every write while a received state is installed.
 
-use std::io;
 use std::sync::{Arc, Mutex};
 
-use redb::{Database, StorageBackend, TableDefinition};
+use redb::{BackendError, Database, StorageBackend, TableDefinition};
 
 use super::{Cursor, IndexDb};
 use crate::agreed::world::*;
@@ -58,27 +57,27 @@ fn place(offset: u64) -> usize {
 }
 
 impl StorageBackend for RecordedFile {
-    fn len(&self) -> Result<u64, io::Error> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(u64::try_from(self.0.lock().unwrap().0.len()).unwrap())
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), io::Error> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let guard = self.0.lock().unwrap();
         out.copy_from_slice(&guard.0[place(offset)..place(offset) + out.len()]);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> Result<(), io::Error> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.ask(FileOperation::Len(place(len)));
         Ok(())
     }
 
-    fn sync_data(&self) -> Result<(), io::Error> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.ask(FileOperation::Sync);
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), io::Error> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.ask(FileOperation::Write(place(offset), data.to_vec()));
         Ok(())
     }

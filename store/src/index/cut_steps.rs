@@ -32,7 +32,7 @@ fn parse_key(key: &[u8]) -> Result<HistoryKey, IndexError> {
 /// The number of steps that a turn has collected.
 pub(crate) fn count(tables: &Tables<'_>, token: Index) -> Result<u32, IndexError> {
     let (start, end) = (key_of(token, 0), key_of(token, u32::MAX));
-    let last = tables.cut_steps.range::<&[u8]>(start.as_slice()..end.as_slice())?.next_back();
+    let last = tables.cut_steps.range(start.as_slice()..end.as_slice())?.next_back();
     last.map_or(Ok(0), |row| Ok(parse_key(row?.0.value())?.ordinal + 1))
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn take(
 /// The first token after `after` that has steps.
 fn next_token(tables: &Tables<'_>, after: Index) -> Result<Option<Index>, IndexError> {
     let start = key_of(after, u32::MAX);
-    let first = tables.cut_steps.range::<&[u8]>(start.as_slice()..)?.next();
+    let first = tables.cut_steps.range(start.as_slice()..)?.next();
     first.map(|row| Ok(parse_key(row?.0.value())?.index)).transpose()
 }
 

@@ -162,7 +162,7 @@ impl IndexDb {
         }
         for start in starts {
             let prefix = [b"p".as_slice(), &start].concat();
-            for key in agreed.history_keys.range::<&[u8]>(prefix.as_slice()..)? {
+            for key in agreed.history_keys.range(prefix.as_slice()..)? {
                 let (key, _) = key?;
                 if !key.value().starts_with(&prefix) {
                     break;
@@ -181,7 +181,7 @@ impl IndexDb {
         mut visit: impl FnMut(ChangeRow),
     ) -> Result<(), IndexError> {
         let agreed = self.agreed()?;
-        for key in agreed.change_keys.range::<&[u8]>(prefix..)? {
+        for key in agreed.change_keys.range(prefix..)? {
             let (key, _) = key?;
             if !key.value().starts_with(prefix) {
                 break;

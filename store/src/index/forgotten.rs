@@ -41,7 +41,7 @@ pub(super) fn forgotten_at(
     content: ContentId,
 ) -> Result<Option<Index>, IndexError> {
     let (start, end) = (prefix(content), end_of(&prefix(content)));
-    let last = keys.range::<&[u8]>(start.as_slice()..end.as_slice())?.next_back();
+    let last = keys.range(start.as_slice()..end.as_slice())?.next_back();
     last.map(|row| Ok(row_key(row?.0.value())?.index)).transpose()
 }
 
@@ -65,9 +65,7 @@ impl IndexDb {
         let mut ordinal = 0_u32;
         for path in paths {
             self.state.last_forget = index;
-            for (content, size) in
-                self.forget_plan(path)?.map(|plan| plan.contents).unwrap_or_default()
-            {
+            for (content, size) in self.forget_plan(path)?.map_or_default(|plan| plan.contents) {
                 if self.is_forgotten(content)? {
                     continue;
                 }
@@ -114,7 +112,7 @@ impl IndexDb {
     ) -> Result<Vec<ForgottenRow>, IndexError> {
         let start = after.to_bytes();
         let range = (Bound::Excluded(start.as_slice()), Bound::Unbounded);
-        let rows = self.agreed()?.forgotten.range::<&[u8]>(range)?;
+        let rows = self.agreed()?.forgotten.range(range)?;
         rows.take(limit).map(|row| tables::decode(row?.1.value(), "a forgotten content")).collect()
     }
 }

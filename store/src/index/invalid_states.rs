@@ -100,7 +100,7 @@ impl Forger<'_> {
 
     fn session(&mut self, node: u64, session: Session) {
         let sessions = BTreeMap::from([(NodeId::new(node), session)]);
-        let bytes = postcard::to_allocvec(&sessions).unwrap();
+        let bytes = postcard::to_vec(&sessions).unwrap();
         self.state.sessions = postcard::from_bytes::<Sessions>(&bytes).unwrap();
     }
 }

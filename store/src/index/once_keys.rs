@@ -58,7 +58,7 @@ pub(crate) fn claim_key(
 fn prune(tables: &mut Tables<'_>, before_ms: u64) -> Result<(), IndexError> {
     let end = end_prefix(before_ms);
     let mut old = Vec::new();
-    for row in tables.change_keys.range::<&[u8]>(BY_END..end.as_slice())?.take(PRUNED_MAX) {
+    for row in tables.change_keys.range(BY_END..end.as_slice())?.take(PRUNED_MAX) {
         old.push(row?.0.value().to_vec());
     }
     old.iter().try_for_each(|key| erase(tables, key))

@@ -88,11 +88,11 @@ impl<B: StorageBackend> OverflowBackend<B> {
 }
 
 impl<B: StorageBackend> StorageBackend for OverflowBackend<B> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let blocks = self.overflow.blocks();
         if blocks.by_number.is_empty() {
             drop(blocks);
@@ -108,7 +108,7 @@ impl<B: StorageBackend> StorageBackend for OverflowBackend<B> {
     }
 
     /// A hole takes no space.
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         if let Some(mut blocks) = self.diverted()? {
             blocks.by_number.split_off(&len.div_ceil(BLOCK_BYTES));
         }
@@ -116,12 +116,12 @@ impl<B: StorageBackend> StorageBackend for OverflowBackend<B> {
     }
 
     /// Outside checkpoints, redb syncs only a new length.
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         drop(self.diverted()?);
         self.file.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let Some(mut blocks) = self.diverted()? else { return self.file.write(offset, data) };
         for (number, inner, outer) in pieces(offset, data.len()) {
             let mut block = blocks.by_number.remove(&number).unwrap_or_default();
@@ -135,7 +135,7 @@ impl<B: StorageBackend> StorageBackend for OverflowBackend<B> {
         Ok(())
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 

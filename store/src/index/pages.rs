@@ -13,7 +13,7 @@ use pickbox_types::kept_cuts::KEPT_CUTS_BYTES_MAX;
 use pickbox_types::mirrors::MIRRORS_BYTES_MAX;
 use pickbox_types::record::FileId;
 use pickbox_types::services::SERVICES_BYTES_MAX;
-use redb::{ReadTransaction, ReadableDatabase, TableDefinition};
+use redb::{ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::{Deserialize, Serialize};
 
 use super::error::IndexError;
@@ -216,7 +216,7 @@ impl Snapshot {
     ) -> Result<Option<PagePosition>, IndexError> {
         let table = self.txn.open_table(LIVE.records)?;
         let start = last.map_or(Bound::Unbounded, |id| Bound::Excluded(id.to_number()));
-        for row in table.range::<u128>((start, Bound::Unbounded))? {
+        for row in table.range((start, Bound::Unbounded))? {
             if !builder.has_room() {
                 return Ok(Some(PagePosition::Record(last)));
             }
@@ -238,7 +238,7 @@ impl Snapshot {
     ) -> Result<ControlFlow<Option<[u8; 12]>>, IndexError> {
         let table = self.txn.open_table(table)?;
         let start = last.as_ref().map_or(Bound::Unbounded, |key| Bound::Excluded(key.as_slice()));
-        for row in table.range::<&[u8]>((start, Bound::Unbounded))? {
+        for row in table.range((start, Bound::Unbounded))? {
             if !builder.has_room() {
                 return Ok(ControlFlow::Break(last));
             }
@@ -269,9 +269,8 @@ impl PageBuilder {
     }
 
     fn push(&mut self, row: &Row<'_>) -> Result<(), IndexError> {
-        let body = std::mem::take(&mut self.body);
-        let before = body.len();
-        self.body = postcard::to_extend(row, body)
+        let before = self.body.len();
+        postcard::to_extend(row, &mut self.body)
             .map_err(|_| IndexError::Corrupt("a row cannot be encoded"))?;
         self.rows += 1;
         assert!(self.body.len() - before <= ROW_BYTES_MAX, "rows are bounded");

@@ -102,7 +102,7 @@ impl IndexDb {
         }
         let (start, end) = (past.horizon.to_bytes(), end_of_entry(index).to_bytes());
         let range = (Bound::Excluded(start.as_slice()), Bound::Included(end.as_slice()));
-        match self.agreed()?.changes.range::<&[u8]>(range)?.next_back() {
+        match self.agreed()?.changes.range(range)?.next_back() {
             Some(row) => Ok(head_of(row?.1.value())?.wall_ms),
             None => Ok(past.exact_since_ms),
         }
@@ -144,12 +144,12 @@ impl IndexDb {
         let [start, end] = [start, end].map(|key| [prefix, &key.to_bytes()].concat());
         let range = (Bound::Excluded(start.as_slice()), Bound::Excluded(end.as_slice()));
         let mut rows: Box<dyn DoubleEndedIterator<Item = Result<_, IndexError>>> = if has_keys {
-            Box::new(agreed.change_keys.range::<&[u8]>(range)?.map(|key| {
+            Box::new(agreed.change_keys.range(range)?.map(|key| {
                 let row = agreed.changes.get(row_key(key?.0.value())?.to_bytes().as_slice())?;
                 row.ok_or(IndexError::Corrupt("a key refers to a missing change"))
             }))
         } else {
-            Box::new(agreed.changes.range::<&[u8]>(range)?.map(|row| Ok(row?.1)))
+            Box::new(agreed.changes.range(range)?.map(|row| Ok(row?.1)))
         };
         let (mut last, mut last_job) = (None, None);
         for _ in 0..LOOKED_MAX {

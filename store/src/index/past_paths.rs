@@ -65,7 +65,7 @@ impl IndexDb {
     fn ended_in(&self, directory: FileId, name: &Name) -> Result<Vec<ChangeRow>, IndexError> {
         let (agreed, start) = (self.agreed()?, place_prefix(directory, name));
         let end = end_of(&start);
-        let keys = agreed.change_keys.range::<&[u8]>(start.as_slice()..end.as_slice())?;
+        let keys = agreed.change_keys.range(start.as_slice()..end.as_slice())?;
         let newest = keys.rev().take(STATES_MAX);
         newest
             .map(|key| change_rows::referenced(&agreed.changes, row_key(key?.0.value())?))

@@ -7,7 +7,7 @@ use pickbox_types::history_rows::HistoryKey;
 use pickbox_types::past::PinnedContent;
 use pickbox_types::record::Body;
 use pickbox_types::snapshots::SnapshotSet;
-use redb::{ReadTransaction, TableError};
+use redb::{ReadTransaction, ReadableTable, TableError};
 
 use super::change_rows::{self, BY_PIN, KeyTable, RowTable, pin_prefix, row_key};
 use super::error::IndexError;
@@ -43,7 +43,7 @@ pub(super) fn pins(
             (BY_PIN.to_vec(), [pin_prefix(content).as_slice(), &key].concat())
         }
     };
-    for key in keys.range::<&[u8]>((Bound::Excluded(start.as_slice()), Bound::Unbounded))? {
+    for key in keys.range((Bound::Excluded(start.as_slice()), Bound::Unbounded))? {
         let (key, _) = key?;
         if pins.len() >= limit || !key.value().starts_with(&prefix) {
             break;
@@ -119,7 +119,8 @@ fn committed_pins(
         Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
         other => other?,
     };
-    let Some(row) = txn.open_table(STATE)?.get(STATE_ROW)? else { return Ok(Vec::new()) };
+    let state = txn.open_table(STATE)?;
+    let Some(row) = state.get(STATE_ROW)? else { return Ok(Vec::new()) };
     let snapshots = State::from_row(row.value())?.snapshots;
     pins((&txn.open_table(LIVE.changes)?, &keys), &snapshots, range, limit)
 }

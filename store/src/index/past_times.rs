@@ -57,9 +57,7 @@ impl IndexDb {
         }
         let before = |key| {
             let found = self.last_up_to(wall_ms, Some(key))?;
-            Ok::<_, IndexError>(
-                found.map(|it| it.index).unwrap_or_default().max(past.exact_since()),
-            )
+            Ok::<_, IndexError>(found.map_or_default(|it| it.index).max(past.exact_since()))
         };
         Ok(match (first_later, first_own, last_head.node == clock.node) {
             (None, ..) | (_, None, true) => Ok(last.index),
@@ -75,7 +73,7 @@ impl IndexDb {
         end: Option<HistoryKey>,
     ) -> Result<Option<HistoryKey>, IndexError> {
         let last = end_of(&time_prefix(wall_ms));
-        let keys = self.agreed()?.change_keys.range::<&[u8]>(BY_TIME..last.as_slice())?;
+        let keys = self.agreed()?.change_keys.range(BY_TIME..last.as_slice())?;
         for key in keys.rev() {
             let key = row_key(key?.0.value())?;
             if end.is_none_or(|end| key < end) {
@@ -93,7 +91,7 @@ impl IndexDb {
         last: HistoryKey,
     ) -> Result<Vec<HistoryKey>, IndexError> {
         let [start, end] = [wall_ms, now_ms.max(wall_ms)].map(|ms| end_of(&time_prefix(ms)));
-        let keys = self.agreed()?.change_keys.range::<&[u8]>(start.as_slice()..end.as_slice())?;
+        let keys = self.agreed()?.change_keys.range(start.as_slice()..end.as_slice())?;
         let mut found = Vec::new();
         for key in keys.take(LOOKED_MAX) {
             found.extend(Some(row_key(key?.0.value())?).filter(|key| *key < last));

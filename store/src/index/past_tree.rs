@@ -87,7 +87,7 @@ impl IndexDb {
             Some(row) => row.before.map(|before| before.attributes),
             None => tables::record(&self.agreed()?.records, id)?.map(|record| record.attributes),
         };
-        Ok(attributes.map(|it| it.mtime).unwrap_or_default())
+        Ok(attributes.map_or_default(|it| it.mtime))
     }
 
     /// The first row after an entry among those whose keys have this prefix. Their states follow one another, so only
@@ -95,7 +95,7 @@ impl IndexDb {
     fn first_ended(&self, prefix: &[u8], index: Index) -> Result<Option<ChangeRow>, IndexError> {
         let (agreed, start) = (self.agreed()?, HistoryKey { index, ordinal: u32::MAX }.to_bytes());
         let (start, end) = ([prefix, &start].concat(), end_of(prefix));
-        let first = agreed.change_keys.range::<&[u8]>(start.as_slice()..end.as_slice())?.next();
+        let first = agreed.change_keys.range(start.as_slice()..end.as_slice())?.next();
         first
             .map(|key| change_rows::referenced(&agreed.changes, row_key(key?.0.value())?))
             .transpose()
@@ -253,7 +253,7 @@ impl IndexDb {
     ) -> Result<Option<Name>, IndexError> {
         let prefix = directory_prefix(directory);
         let start = after.map_or_else(|| prefix.clone(), |it| end_of(&place_prefix(directory, it)));
-        let first = self.agreed()?.change_keys.range::<&[u8]>(start.as_slice()..)?.next();
+        let first = self.agreed()?.change_keys.range(start.as_slice()..)?.next();
         let Some((key, _)) = first.transpose()? else { return Ok(None) };
         let Some(rest) = key.value().strip_prefix(prefix.as_slice()) else { return Ok(None) };
         let name = rest.split(|byte| *byte == 0).next().and_then(|name| Name::new(name).ok());

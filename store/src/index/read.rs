@@ -59,7 +59,7 @@ impl IndexDb {
         limit: usize,
     ) -> Result<Vec<FileId>, IndexError> {
         let start = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.to_number()));
-        let rows = self.agreed()?.records.range::<u128>((start, Bound::Unbounded))?;
+        let rows = self.agreed()?.records.range((start, Bound::Unbounded))?;
         rows.take(limit).map(|row| Ok(FileId::from_number(row?.0.value()))).collect()
     }
 
@@ -135,7 +135,7 @@ impl IndexDb {
     ) -> Result<Vec<(FileId, Record)>, IndexError> {
         let records = &self.agreed()?.records;
         let start = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.to_number()));
-        let rows = records.range::<u128>((start, Bound::Unbounded))?;
+        let rows = records.range((start, Bound::Unbounded))?;
         rows.take(limit)
             .map(|row| {
                 let (id, row) = row?;
@@ -184,7 +184,7 @@ impl IndexDb {
     pub fn copies(&self, after: Option<FileId>, limit: usize) -> Result<Vec<FileId>, IndexError> {
         let start = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.to_number()));
         let copies = &self.agreed()?.copies;
-        let rows = copies.range::<u128>((start, Bound::Unbounded))?;
+        let rows = copies.range((start, Bound::Unbounded))?;
         rows.take(limit).map(|row| Ok(FileId::from_number(row?.0.value()))).collect()
     }
 
@@ -195,7 +195,7 @@ impl IndexDb {
     /// When the database fails.
     pub fn displaced_ms(&self, skipped: usize) -> Result<Option<u64>, IndexError> {
         let keys = &self.agreed()?.history_keys;
-        let Some(row) = keys.range::<&[u8]>(BY_TIME..)?.nth(skipped) else { return Ok(None) };
+        let Some(row) = keys.range(BY_TIME..)?.nth(skipped) else { return Ok(None) };
         let (key, ()) = {
             let (key, unit) = row?;
             (key, unit.value())
@@ -244,7 +244,7 @@ impl IndexDb {
         let rows = &self.agreed()?.history;
         let end = before.map(HistoryKey::to_bytes);
         let end = end.as_ref().map_or(Bound::Unbounded, |key| Bound::Excluded(key.as_slice()));
-        let newest = rows.range::<&[u8]>((Bound::Unbounded, end))?.rev().take(limit);
+        let newest = rows.range((Bound::Unbounded, end))?.rev().take(limit);
         newest.map(|row| tables::decode(row?.1.value(), "a history row")).collect()
     }
 
@@ -255,7 +255,7 @@ impl IndexDb {
     pub fn has_history_below(&self, path: &RelPath) -> Result<bool, IndexError> {
         let keys = &self.agreed()?.history_keys;
         let below = [b"p", path.as_bytes(), b"/"].concat();
-        let first = keys.range::<&[u8]>(below.as_slice()..)?.next().transpose()?;
+        let first = keys.range(below.as_slice()..)?.next().transpose()?;
         Ok(first.is_some_and(|(key, _)| key.value().starts_with(&below)))
     }
 
@@ -281,7 +281,7 @@ impl IndexDb {
             tables::history_row(rows, key)?
                 .ok_or(IndexError::Corrupt("a history key refers to a missing row"))
         };
-        let range = keys.range::<&[u8]>(bounds)?;
+        let range = keys.range(bounds)?;
         match order {
             Order::OldestFirst => range.take(limit).map(read).collect(),
             Order::NewestFirst => range.rev().take(limit).map(read).collect(),
@@ -348,7 +348,7 @@ impl Reader {
         };
         let after = after.map(HistoryKey::to_bytes);
         let start = after.as_ref().map_or(Bound::Unbounded, |key| Bound::Excluded(key.as_slice()));
-        let rows = history.range::<&[u8]>((start, Bound::Unbounded))?.take(limit);
+        let rows = history.range((start, Bound::Unbounded))?.take(limit);
         rows.map(|row| tables::decode(row?.1.value(), "a history row")).collect()
     }
 
@@ -366,7 +366,7 @@ impl Reader {
         let first = HistoryFilter::Content(content).prefix();
         let last = [first.as_slice(), &[u8::MAX; 12]].concat();
         let mut files = Vec::new();
-        for row in keys.range::<&[u8]>(first.as_slice()..=last.as_slice())?.rev().take(limit) {
+        for row in keys.range(first.as_slice()..=last.as_slice())?.rev().take(limit) {
             let key =
                 row?.0.value().strip_prefix(first.as_slice()).and_then(HistoryKey::from_bytes);
             let key = key.ok_or(IndexError::Corrupt("a history key"))?;

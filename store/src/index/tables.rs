@@ -114,7 +114,7 @@ pub(crate) fn last_directory(
 ) -> Result<Option<HistoryRow>, IndexError> {
     let start = of.prefix();
     let end = [start.as_slice(), &[u8::MAX; 12]].concat();
-    let keys = tables.history_keys.range::<&[u8]>(start.as_slice()..=end.as_slice())?;
+    let keys = tables.history_keys.range(start.as_slice()..=end.as_slice())?;
     for key in keys.rev().take(LAST_LOOKED_MAX) {
         let (key, _) = key?;
         let key = key.value().get(start.len()..).and_then(HistoryKey::from_bytes);

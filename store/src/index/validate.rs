@@ -112,7 +112,7 @@ pub(super) fn check_tree(tables: &Tables<'_>, count: u64) -> Result<(), ImportEr
     let (mut waiting, mut reached) = (vec![FileId::ROOT], 0_u64);
     while let Some(directory) = waiting.pop() {
         let number = directory.to_number();
-        for row in tables.names.range::<(u128, &[u8])>((number, [].as_slice())..)? {
+        for row in tables.names.range((number, [].as_slice())..)? {
             let (place, child) = row?;
             if place.value().0 != number {
                 break;

@@ -137,8 +137,7 @@ impl PatchStore {
         // If this host's own chain is damaged, that is no fault of the peer's patch: the former version is lacking.
         let mut tree = former_tree
             .map_err(|_| PatchError::Lacking)?
-            .map(|shared| Tree::clone(&shared))
-            .unwrap_or_default();
+            .map_or_default(|shared| Tree::clone(&shared));
         tree.resize(header.size);
         while let Some(frame) = reader.next_frame()? {
             reader.each_block(&frame, |_, leaf, block| {

@@ -241,7 +241,7 @@ impl<'a> PatchWriter<'a> {
             length: self.offset.to_le_bytes(),
             nonce: nonce.to_le_bytes(),
         };
-        let bytes = postcard::to_allocvec(&header).map_err(|_| PatchError::Damaged)?;
+        let bytes = postcard::to_vec(&header).map_err(|_| PatchError::Damaged)?;
         Ok(self.file.write_all_at(&bytes, 0)?)
     }
 }

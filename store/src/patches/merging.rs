@@ -93,8 +93,7 @@ impl PatchStore {
         let file = scratch.create()?;
         self.write_patch(&scratch.dir, &file, &Summary { basis: onto, sums: Vec::new() }, version)?;
         // A start takes the age of a version from the time of its file, and a merge must not make it young again.
-        let added =
-            self.state().versions.get(&version).map(|stored| stored.added).unwrap_or_default();
+        let added = self.state().versions.get(&version).map_or_default(|stored| stored.added);
         file.set_mtime(Time { secs: added.as_secs().try_into().unwrap_or(0), nanos: 0 })?;
         let mut patch =
             Arc::new(self.store_file(&scratch.dir, &scratch.name, Header::read(&file)?)?);

@@ -86,7 +86,7 @@ impl DiskFacts {
     pub fn of(row: &Placed) -> Self {
         Self {
             body: row.seen.as_ref().and_then(|seen| seen.body.clone()),
-            attributes: row.seen.as_ref().map(super::Seen::attributes).unwrap_or_default(),
+            attributes: row.seen.as_ref().map_or_default(super::Seen::attributes),
             parent: row.parent,
             name: row.name.clone(),
         }

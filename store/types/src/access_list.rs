@@ -170,7 +170,7 @@ impl AccessList<Principal> {
     /// The bytes in the log.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).unwrap_or_default()
+        postcard::to_vec(self).unwrap_or_default()
     }
 
     /// The list in these bytes, if it is valid.

@@ -114,7 +114,7 @@ impl AlertBoard {
     /// Whether it is within its limit.
     #[must_use]
     pub fn fits(&self) -> bool {
-        postcard::to_allocvec(self).is_ok_and(|it| it.len() <= BOARD_BYTES_MAX)
+        postcard::to_vec(self).is_ok_and(|it| it.len() <= BOARD_BYTES_MAX)
     }
 }
 

@@ -103,13 +103,12 @@ mod tests {
             attributes: Attributes::default(),
             inline: Some(vec![1, 2, 3]),
         };
-        let bytes = postcard::to_allocvec(&new).unwrap();
-        let plain =
-            postcard::to_allocvec(&(2_u8, b"to".to_vec(), [0_u8; 5], Some(vec![1_u8, 2, 3])));
+        let bytes = postcard::to_vec(&new).unwrap();
+        let plain = postcard::to_vec(&(2_u8, b"to".to_vec(), [0_u8; 5], Some(vec![1_u8, 2, 3])));
         assert_eq!(bytes, plain.unwrap());
         assert_eq!(postcard::from_bytes::<Incoming>(&bytes).unwrap(), new);
         let absent = Incoming { inline: None, ..new };
-        let bytes = postcard::to_allocvec(&absent).unwrap();
+        let bytes = postcard::to_vec(&absent).unwrap();
         assert_eq!(postcard::from_bytes::<Incoming>(&bytes).unwrap(), absent);
     }
 }

@@ -226,7 +226,7 @@ mod tests {
                 let counts = [(); 3].map(|()| report(&mut roster, &node, &all));
                 prop_assert_eq!(counts[2], 0);
                 prop_assert!(roster.is_sound());
-                prop_assert!(postcard::to_allocvec(&roster).unwrap().len() <= ROSTER_BYTES_MAX);
+                prop_assert!(postcard::to_vec(&roster).unwrap().len() <= ROSTER_BYTES_MAX);
             }
         }
     }

@@ -230,7 +230,7 @@ mod tests {
             (hooks.len(), &hooks[0].name, &hooks[0].path),
             (HOOKS_MAX, &hook.name, &hook.path)
         );
-        let bytes = postcard::to_allocvec(&hooks).unwrap();
+        let bytes = postcard::to_vec(&hooks).unwrap();
         assert!(bytes.len() < 3 * DETAIL_BYTES_MAX, "{}", bytes.len());
         assert_eq!(postcard::from_bytes::<Vec<HookStatus>>(&bytes).unwrap(), hooks);
     }

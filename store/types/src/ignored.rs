@@ -412,7 +412,7 @@ impl Ignored {
         let mut above = vec![RelPath::root()];
         let mut names = path.names().peekable();
         while let Some(name) = names.next() {
-            let at = above.last().map(|dir| dir.join(&name)).unwrap_or_default();
+            let at = above.last().map_or_default(|dir| dir.join(&name));
             let is_last = names.peek().is_none();
             if is_last && is_ignore_file(&name) {
                 return None;

@@ -231,6 +231,6 @@ mod tests {
         let set = (u64::MAX - 200..u64::MAX).fold(SnapshotSet::default(), |set, at| {
             pin(&set, &RelPath::new(at.to_string()).unwrap(), Some(at - 1), at)
         });
-        assert!(postcard::to_allocvec(&(&set, set.cuts())).unwrap().len() <= KEPT_CUTS_BYTES_MAX);
+        assert!(postcard::to_vec(&(&set, set.cuts())).unwrap().len() <= KEPT_CUTS_BYTES_MAX);
     }
 }

@@ -39,7 +39,7 @@ pub fn follow<E: From<StrayLink>>(
             let all = folder_names().ok_or_else(stray)?;
             above.extend(all.into_iter().nth(above.len()));
         } else if name == b".." {
-            at = at.split().map(|(parent, _)| parent).unwrap_or_default();
+            at = at.split().map_or_default(|(parent, _)| parent);
         } else if let Some(expected) = above.pop() {
             (name == expected).then_some(()).ok_or_else(stray)?;
         } else {

@@ -153,7 +153,7 @@ mod tests {
         let mirror = MirrorStatus { problem: text, hooks, ..heard(&name, &name, Some(1), 1) };
         let mut all = vec![mirror; MIRRORS_MAX + 1];
         bound(&mut all);
-        assert!(postcard::to_allocvec(&all).unwrap().len() < 320 * 1024);
+        assert!(postcard::to_vec(&all).unwrap().len() < 320 * 1024);
         assert!(!all[0].problem.as_ref().unwrap().contains('\x1b'));
     }
 }

@@ -378,7 +378,7 @@ mod tests {
                 set = more;
             }
             assert_eq!(set.all().len() == MIRRORS_MAX, is_complete);
-            assert!(postcard::to_allocvec(&set).unwrap().len() <= MIRRORS_BYTES_MAX);
+            assert!(postcard::to_vec(&set).unwrap().len() <= MIRRORS_BYTES_MAX);
         }
     }
 

@@ -400,7 +400,7 @@ mod tests {
         let (id, paths) = (long.clone(), vec![long; 100]);
         vitals.holds = vec![Hold { id, since_ms: 0, files: 1, directories: 0, paths }; 100];
         vitals.bound();
-        let bytes = postcard::to_allocvec(&vitals).unwrap().len();
+        let bytes = postcard::to_vec(&vitals).unwrap().len();
         assert!(
             bytes < (2 * ALARMS_MAX + HOLDS_MAX * (HELD_NAMED_MAX + 1) + 5) * (TEXT_BYTES_MAX + 32),
             "{bytes}"

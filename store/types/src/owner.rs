@@ -264,7 +264,7 @@ mod tests {
     #[test]
     fn accounts_that_cannot_be_are_refused_when_decoded() {
         let decoded = |name: &str, id: u32| {
-            let bytes = postcard::to_allocvec(&(name, id)).unwrap();
+            let bytes = postcard::to_vec(&(name, id)).unwrap();
             postcard::from_bytes::<Account>(&bytes).is_ok()
         };
         assert!(decoded("alice", 1000) && decoded("", 0) && decoded(&"x".repeat(256), 7));
@@ -299,7 +299,7 @@ mod tests {
     fn the_longest_owner_fits_its_bound() {
         let account = || Account::new("x".repeat(256), u32::MAX - 1).unwrap();
         let owner = Owner { user: account(), group: account() };
-        assert_eq!(postcard::to_allocvec(&owner).unwrap().len(), OWNER_BYTES_MAX);
+        assert_eq!(postcard::to_vec(&owner).unwrap().len(), OWNER_BYTES_MAX);
         assert_eq!(owner.bytes(), OWNER_BYTES_MAX);
     }
 }

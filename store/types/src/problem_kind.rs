@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn each_kind_has_its_own_word_and_a_later_one_is_read() {
-        let bytes = postcard::to_allocvec(&(ProblemKind::ALL, "of-a-later-version")).unwrap();
+        let bytes = postcard::to_vec(&(ProblemKind::ALL, "of-a-later-version")).unwrap();
         let read: (Vec<ProblemKind>, ProblemKind) = postcard::from_bytes(&bytes).unwrap();
         assert_eq!(read, (ProblemKind::ALL.to_vec(), ProblemKind::Other));
     }

@@ -41,8 +41,7 @@ impl StateHash {
     #[must_use]
     pub fn of(id: FileId, data: &FileData) -> Self {
         // These types always encode.
-        let ContentId(hash) =
-            ContentId::of(&postcard::to_allocvec(&(id, data)).unwrap_or_default());
+        let ContentId(hash) = ContentId::of(&postcard::to_vec(&(id, data)).unwrap_or_default());
         Self(u64::from_be_bytes(hash.first_chunk().copied().unwrap_or_default()))
     }
 }

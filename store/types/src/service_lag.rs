@@ -102,7 +102,7 @@ pub(crate) fn bound(services: &mut Vec<ServiceProgress>) {
                 }
             }
         }
-        bytes += postcard::to_allocvec(service).map_or(0, |it| it.len());
+        bytes += postcard::to_vec(service).map_or(0, |it| it.len());
         bytes <= REPORT_BYTES_MAX
     });
 }
@@ -120,6 +120,6 @@ mod tests {
         let mut all = vec![ServiceProgress { writer, ..ServiceProgress::default() }; SERVICES_MAX];
         bound(&mut all);
         assert_eq!(all.len(), SERVICES_MAX);
-        assert!(postcard::to_allocvec(&all).unwrap().len() <= REPORT_BYTES_MAX);
+        assert!(postcard::to_vec(&all).unwrap().len() <= REPORT_BYTES_MAX);
     }
 }

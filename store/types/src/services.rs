@@ -220,7 +220,7 @@ impl Services {
     #[must_use]
     pub fn fits(&self) -> bool {
         // No details and no reports must take no room, or this would differ from former versions. Each count is one byte.
-        postcard::to_allocvec(&(self, &self.1, self.attributes(), &self.2, self.settings()))
+        postcard::to_vec(&(self, &self.1, self.attributes(), &self.2, self.settings()))
             .is_ok_and(|it| it.len() <= SERVICES_BYTES_MAX + 4)
     }
 

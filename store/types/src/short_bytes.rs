@@ -130,8 +130,8 @@ mod tests {
             prop_assert_eq!((short == other, short.cmp(&other)), (left == right, left.cmp(&right)));
             let hasher = RandomState::new();
             prop_assert_eq!(hasher.hash_one(&short), hasher.hash_one(&left));
-            let encoded = postcard::to_allocvec(&left).unwrap();
-            prop_assert_eq!(&postcard::to_allocvec(&short).unwrap(), &encoded);
+            let encoded = postcard::to_vec(&left).unwrap();
+            prop_assert_eq!(&postcard::to_vec(&short).unwrap(), &encoded);
             prop_assert_eq!(postcard::from_bytes::<ShortBytes>(&encoded).unwrap(), short);
         }
     }

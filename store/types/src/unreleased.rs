@@ -177,7 +177,7 @@ fn only(path: &RelPath) -> String {
 
 /// The pattern that means from the top of the folder what a rule meant in its directory. It never looks like a flag.
 fn from_the_top(rule: &RuleRef) -> String {
-    let directory = only(&rule.file.split().map(|(directory, _)| directory).unwrap_or_default());
+    let directory = only(&rule.file.split().map_or_default(|(directory, _)| directory));
     let directory = directory.trim_end_matches('/');
     if rule.pattern.trim_end_matches('/').contains('/') {
         format!("{directory}/{}", rule.pattern.trim_start_matches('/'))

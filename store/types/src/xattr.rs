@@ -296,14 +296,14 @@ mod tests {
     /// Source: most files have no attributes, and each row stores this field.
     #[test]
     fn none_costs_one_byte() {
-        assert_eq!(postcard::to_allocvec(&Xattrs::default()).unwrap(), [0]);
+        assert_eq!(postcard::to_vec(&Xattrs::default()).unwrap(), [0]);
     }
 
     /// Source: fault 84: what a peer says is checked where it is decoded.
     #[test]
     fn attributes_that_cannot_be_are_refused_when_decoded() {
         let decoded = |all: &[(Vec<u8>, Vec<u8>)]| {
-            let bytes = postcard::to_allocvec(all).unwrap();
+            let bytes = postcard::to_vec(all).unwrap();
             postcard::from_bytes::<Xattrs>(&bytes).is_ok()
         };
         let one = |name: &[u8], bytes| (name.to_vec(), vec![7; bytes]);
@@ -326,11 +326,11 @@ mod tests {
         let lists = Lists { access: Some(named), default: Some(open) };
         let (all, left_out) = set(&[("a", "1")]).with_lists(&lists);
         assert!(left_out.is_empty());
-        let decoded: Xattrs = postcard::from_bytes(&postcard::to_allocvec(&all).unwrap()).unwrap();
+        let decoded: Xattrs = postcard::from_bytes(&postcard::to_vec(&all).unwrap()).unwrap();
         assert_eq!((decoded.lists(), decoded.of_users().count()), (lists.clone(), 1));
         assert_eq!(all.with_lists(&Lists::default()).0, set(&[("a", "1")]));
         let encoded = |name: &str, list: &AccessList<Principal>| {
-            let bytes = postcard::to_allocvec(&[(name.as_bytes(), list.encode())][..]).unwrap();
+            let bytes = postcard::to_vec(&[(name.as_bytes(), list.encode())][..]).unwrap();
             postcard::from_bytes::<Xattrs>(&bytes).is_ok()
         };
         let (named, open) = (lists.access.clone().unwrap(), lists.default.clone().unwrap());
@@ -348,7 +348,7 @@ mod tests {
         let level = |mode, users: &[(Principal, u16)]| {
             let list =
                 AccessList { mode, mask: Some(4), users: users.to_vec(), groups: Vec::new() };
-            let bytes = postcard::to_allocvec(&[(ACCESS, list.encode())][..]).unwrap();
+            let bytes = postcard::to_vec(&[(ACCESS, list.encode())][..]).unwrap();
             postcard::from_bytes::<Xattrs>(&bytes).ok().map(|all| all.level())
         };
         let named = [(Principal::Number(7), 6)];

@@ -58,7 +58,6 @@ impl Zones {
     }
 
     /// The directory and the zone of each service.
-    #[must_use]
     pub fn services(&self) -> impl ExactSizeIterator<Item = (&RelPath, Zone)> {
         self.0.iter().map(|(directory, zone)| (directory, *zone))
     }
@@ -72,7 +71,7 @@ impl Zones {
     /// The directory of a zone.
     #[must_use]
     pub fn directory(&self, zone: Zone) -> RelPath {
-        self.services().find(|(_, it)| *it == zone).map(|(it, _)| it.clone()).unwrap_or_default()
+        self.services().find(|(_, it)| *it == zone).map_or_default(|(it, _)| it.clone())
     }
 
     /// Whether a path is in or above the directory of a service.

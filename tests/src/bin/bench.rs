@@ -4,8 +4,6 @@
 //! matters. With `FORMER`, the path of another daemon, both are measured in turns and compared.
 //! docs/reference/performance.md tells how to read the figures.
 
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "that is what it is for")]
-
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

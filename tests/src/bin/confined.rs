@@ -4,7 +4,6 @@
 //! `confined DIRECTORY MODE PORT OTHER_PORT`: the sandbox is for `DIRECTORY/folder`, `DIRECTORY/state` and
 //! `PORT`. Prints `NAME ok` or `NAME REASON` for each attempt, waits for a line, and runs itself as
 //! `confined who`, which prints what it may do then.
-#![expect(clippy::print_stdout, reason = "that is what it is for")]
 
 use std::fs::{self, File};
 use std::io;

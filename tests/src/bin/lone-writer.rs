@@ -1,5 +1,4 @@
 //! `make lone`: sequences of one writer, judged by a plain directory; see [`pickbox_tests::lone_writer`].
-#![expect(clippy::print_stdout, reason = "that is what it is for")]
 
 use pickbox_tests::cluster::{env_number, hosts};
 use pickbox_tests::lone_writer::{Faults, Options, Outage, run};

@@ -1,5 +1,4 @@
 //! `make recorder`: exports of the past, judged by a plain directory; see [`pickbox_tests::lone_writer::record`].
-#![expect(clippy::print_stdout, reason = "that is what it is for")]
 
 use std::process::ExitCode;
 

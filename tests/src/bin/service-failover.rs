@@ -1,5 +1,4 @@
 //! `make drill`: see [`pickbox_tests::service_failover`]. With the word `gallery`, it is the service.
-#![expect(clippy::print_stdout, clippy::expect_used, reason = "it reports, and fails by panicking")]
 
 use std::path::Path;
 use std::time::Duration;

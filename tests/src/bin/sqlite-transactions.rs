@@ -1,5 +1,4 @@
 //! `make bank`: see [`pickbox_tests::sqlite_transactions`].
-#![expect(clippy::print_stdout, reason = "that is what it is for")]
 
 use std::process::ExitCode;
 use std::time::Duration;

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use pickbox_tests::cluster::{daemon_program, env_number};
 use pickbox_tests::upgrade::{Beginning, Options, run};
 
-#[expect(clippy::print_stdout, reason = "a long run says how far it is")]
 fn main() -> Result<(), &'static str> {
     let former = std::env::var_os("FORMER")
         .ok_or("set FORMER to the pickboxd of each release, with colons between")?;

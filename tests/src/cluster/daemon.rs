@@ -125,7 +125,7 @@ impl Daemon {
     /// The command line that starts it, for tests that want its output.
     #[must_use]
     pub fn command(&self) -> Command {
-        let mut words = self.host.as_ref().map(Host::launcher).unwrap_or_default();
+        let mut words = self.host.as_ref().map_or_default(Host::launcher);
         words.extend_from_slice(&self.launcher);
         words.push(self.program.to_string_lossy().into_owned());
         let mut command = Command::new(&words[0]);
@@ -324,9 +324,9 @@ fn program(variable: &str, name: &str) -> PathBuf {
     if let Some(path) = std::env::var_os(variable) {
         return PathBuf::from(path);
     }
-    // This program is target/PROFILE/deps/NAME or target/PROFILE/NAME.
+    // This program is target/PROFILE/build/CRATE/HASH/out/NAME or target/PROFILE/NAME.
     let own = std::env::current_exe().expect("this program's file");
-    let profiles = own.ancestors().skip(1).take(2).map(|directory| directory.join(name));
+    let profiles = own.ancestors().skip(1).take(5).map(|directory| directory.join(name));
     let release = own
         .ancestors()
         .find(|path| path.ends_with("target"))

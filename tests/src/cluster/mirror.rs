@@ -115,7 +115,6 @@ impl MirrorProcess {
 }
 
 impl Drop for MirrorProcess {
-    #[expect(clippy::print_stderr, reason = "a test that fails shows what the mirror said")]
     fn drop(&mut self) {
         self.end(Signal::KILL);
         if std::thread::panicking() {

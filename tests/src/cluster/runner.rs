@@ -133,7 +133,6 @@ impl HookRunner {
 }
 
 impl Drop for HookRunner {
-    #[expect(clippy::print_stderr, reason = "a test that fails shows what the runner said")]
     fn drop(&mut self) {
         self.kill();
         if std::thread::panicking() {

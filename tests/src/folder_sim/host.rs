@@ -131,7 +131,7 @@ pub(super) struct Host {
 }
 
 fn in_words(error: &dyn std::error::Error) -> String {
-    let source = error.source().map(|source| format!(": {source}")).unwrap_or_default();
+    let source = error.source().map_or_default(|source| format!(": {source}"));
     format!("{error}{source}")
 }
 
@@ -374,7 +374,7 @@ impl Host {
 
     /// Tells the engine who leads. A host that hears nothing knows no leader.
     pub(super) fn tell_leader(&mut self, now_us: u64, leader: NodeId) -> Result<(), String> {
-        let leader = Some(leader).filter(|_| self.hears() && !self.lacks_leader);
+        let leader = (self.hears() && !self.lacks_leader).then_some(leader);
         let role = if leader == Some(self.id) { Role::Leader } else { Role::Follower };
         let change = RoleChange { role, term: Term::new(1), leader };
         self.give(now_us, Event::Log(Delivery::Role(change)))
@@ -541,7 +541,7 @@ impl Host {
 
     /// All that its engine knows.
     pub(super) fn dump(&mut self) -> String {
-        self.up.as_mut().map(|up| up.engine.dump()).unwrap_or_default()
+        self.up.as_mut().map_or_default(|up| up.engine.dump())
     }
 
     /// Its status; `None` if the daemon is down, or dies over the request.

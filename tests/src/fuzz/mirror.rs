@@ -1,7 +1,5 @@
 //! The mirror protocol: what a node reads from a mirror, and what a mirror reads from a node.
 
-#![expect(clippy::expect_used, reason = "a panic is how a fuzzer reports a finding")]
-
 use pickbox_admin::mirror::{
     Changed, Chunk, Depth, FeedRefusal, FeedRequest, FilePart, Hello, ListQuery, ListedEntry,
     NodeAddress, OrderPage, OrderQuery, OrderedChange, Page, READ_BYTES_MAX, READ_PARTS_MAX,
@@ -50,7 +48,7 @@ fn check_request(request: FeedRequest) {
         FeedRequest::Strict(paths) => paths.iter().for_each(check_path),
         FeedRequest::Changes(query) => assert!(query.since <= query.until),
         FeedRequest::Next { report, .. } => {
-            let kept = postcard::to_allocvec(&report.bounded()).expect("a report");
+            let kept = postcard::to_vec(&report.bounded()).expect("a report");
             assert!(kept.len() <= frame::REQUEST_BYTES_MAX / 2, "a node keeps little of a report");
         }
         FeedRequest::List(query) => {
@@ -150,7 +148,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
     for request in &requests {
         frame::write_request(&mut stream, request).expect("a request");
     }
-    let requests = requests.iter().map(postcard::to_allocvec);
-    let messages = requests.chain(responses.iter().map(postcard::to_allocvec));
+    let requests = requests.iter().map(postcard::to_vec);
+    let messages = requests.chain(responses.iter().map(postcard::to_vec));
     messages.map(|bytes| bytes.expect("a message")).chain([stream]).collect()
 }

@@ -48,7 +48,7 @@ fn check_rules(bytes: &[u8]) {
 }
 
 fn again<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T) -> Option<T> {
-    postcard::from_bytes(&postcard::to_allocvec(value).ok()?).ok()
+    postcard::from_bytes(&postcard::to_vec(value).ok()?).ok()
 }
 
 /// A path is one in every form, and made of its names.

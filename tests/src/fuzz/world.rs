@@ -65,7 +65,7 @@ fn with(
         };
         let same = (base.index.position(), base.index.digest()) == (base.position, base.digest);
         // What was committed meanwhile stays: this one is spent.
-        *kept = Some(base).filter(|_| back && same);
+        *kept = (back && same).then_some(base);
     });
 }
 

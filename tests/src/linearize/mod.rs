@@ -156,7 +156,6 @@ fn tell(
     ));
 }
 
-#[expect(clippy::print_stdout, reason = "this is what the check is run for")]
 fn say(line: &str) {
     println!("{line}");
 }

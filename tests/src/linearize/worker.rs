@@ -89,7 +89,7 @@ impl<'a> Worker<'a> {
     /// Works until enough is begun by all together.
     pub(super) fn run(mut self) -> Vec<(Kind, Operation)> {
         let begin = |left: u64| left.checked_sub(1);
-        while self.task.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, begin).is_ok() {
+        while self.task.left.try_update(Ordering::Relaxed, Ordering::Relaxed, begin).is_ok() {
             let key = u16::try_from(self.random.below(self.task.keys.into())).expect("few");
             match self.random.below(100) {
                 0..50 => self.stat(key),

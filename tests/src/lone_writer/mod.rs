@@ -69,7 +69,6 @@ pub enum Faults {
 /// # Panics
 /// When the nodes do not come to rest.
 #[must_use]
-#[expect(clippy::print_stdout, reason = "a long run says how far it is")]
 pub fn run(options: &Options) -> Vec<String> {
     let mut failures = Vec::new();
     for first in (0..options.cases).step_by(PIECE) {

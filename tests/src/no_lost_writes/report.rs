@@ -101,7 +101,6 @@ fn row(counts: &Counts) -> String {
     parts.join(", ")
 }
 
-#[expect(clippy::print_stdout, reason = "this is what the hammer is run for")]
 fn say(line: &str) {
     println!("{line}");
 }

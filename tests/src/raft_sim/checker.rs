@@ -317,7 +317,7 @@ impl Checker {
         if before.is_joint() && !core.members().is_joint() {
             // Both sets had to agree before one of them went.
             let joint = core.last().index.previous().min(index);
-            let joint = self.members_at(core, joint).map(|(at, _)| at).unwrap_or_default();
+            let joint = self.members_at(core, joint).map_or_default(|(at, _)| at);
             let at = LogPosition { index: joint, term: core.term_at(joint).unwrap_or_default() };
             let holds = |id| disk(id).is_some_and(|shadow| shadow.holds(at));
             if !before.has_majority(holds) {

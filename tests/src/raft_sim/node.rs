@@ -399,7 +399,7 @@ impl Node {
     pub(crate) fn remember(&mut self) {
         let (shadow, checkpoint) = (self.shadow.clone(), self.checkpoint.clone());
         let batch = self.up.as_ref().and_then(|up| up.batch.as_ref());
-        let unsynced = batch.map(|batch| batch.changes.clone()).unwrap_or_default();
+        let unsynced = batch.map_or_default(|batch| batch.changes.clone());
         self.past = Some(Box::new(Past { disk: self.disk.fork(), shadow, unsynced, checkpoint }));
     }
 

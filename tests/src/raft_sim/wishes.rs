@@ -170,7 +170,7 @@ impl World {
     }
 
     pub(super) fn members_of(&self, id: NodeId) -> Members {
-        self.nodes.get(&id).map(|node| node.members().clone()).unwrap_or_default()
+        self.nodes.get(&id).map_or_default(|node| node.members().clone())
     }
 
     /// Whether this node is there and has what it wrote.

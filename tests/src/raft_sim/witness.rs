@@ -140,7 +140,7 @@ impl World {
         let victims: Vec<NodeId> = members.voters().filter(may_suffer).collect();
         let Some(victim) = self.random.pick(&victims) else { return Ok(()) };
         self.tell(|| format!("--- the faults pause for {deed:?} of {victim}"));
-        let last = self.up(leader).map(|up| up.core.last().index).unwrap_or_default();
+        let last = self.up(leader).map_or_default(|up| up.core.last().index);
         let gone = matches!(deed, Deed::Loss | Deed::LoneRestart).then_some(victim);
         let faults = std::mem::replace(&mut self.faults, Faults::none());
         let deadline = self.now + ACCEPT_US;
@@ -192,7 +192,7 @@ impl World {
         let Some(witness) = leader.members().witness() else { return Ok(()) };
         let now = Watched { term: leader.term(), released: leader.last_for(witness), batches: 0 };
         let is_full = leader.redundancy() == Some(Redundancy::Full);
-        let stored = self.nodes.get(&witness).map(|node| node.shadow.last()).unwrap_or_default();
+        let stored = self.nodes.get(&witness).map_or_default(|node| node.shadow.last());
         let committed = self.checker.committed();
         let Some(trial) = &mut self.trial else { return Ok(()) };
         // A leader whose disk was slow may still hand over, and its successor begins with a batch.

@@ -301,8 +301,7 @@ impl World {
 
     /// At rest all states are the same.
     fn check_end(&mut self) -> Result<(), String> {
-        let members =
-            self.newest_leader().map(|leader| self.members_of(leader)).unwrap_or_default();
+        let members = self.newest_leader().map_or_default(|leader| self.members_of(leader));
         let nodes =
             self.nodes.values().filter(|node| members.servers().any(|server| server.id == node.id));
         let mut states = nodes.filter_map(|node| node.up.as_ref());

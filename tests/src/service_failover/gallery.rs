@@ -57,7 +57,7 @@ pub fn serve(host: usize, directory: &Path, shared: &Path, journal_mode: &str) {
     damage.extend((checked != format!("{journal_mode} ok")).then_some(checked));
     events::append(shared, host, Happening::Started { rows: all.clone(), damage, is_alone });
     let mut vacant = None;
-    for number in 1_u64.. {
+    for number in 1..=u64::MAX {
         std::thread::sleep(PAUSE);
         // The newest picture may go before any other host has had it.
         let doomed = match number % 4 {

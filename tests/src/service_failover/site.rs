@@ -104,7 +104,7 @@ impl Site {
 
     /// Whether a host shows the service as running, with all other servers as standbys.
     pub(super) fn is_ready(&self, host: usize) -> bool {
-        let writers = self.cluster.status(host).map(|it| it.writers).unwrap_or_default();
+        let writers = self.cluster.status(host).map_or_default(|it| it.writers);
         writers
             .first()
             .is_some_and(|it| it.is_running && it.standbys.len() == self.servers.len() - 1)

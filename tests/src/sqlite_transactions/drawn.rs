@@ -107,7 +107,6 @@ struct Bank<'a> {
 }
 
 impl Drop for Bank<'_> {
-    #[expect(clippy::print_stderr, reason = "a run that fails tells its steps")]
     fn drop(&mut self) {
         if std::thread::panicking() {
             let readers: Vec<_> = self.readers.iter().map(|it| (it.habit, &it.database)).collect();

@@ -3,13 +3,6 @@
 //! They need the built programs and some minutes, so they are ignored by a plain `cargo test`;
 //! `make test-cluster` runs them (`N=5` for five nodes). tests/README.md says which environment
 //! variables there are.
-#![expect(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    reason = "tests fail by panicking"
-)]
 
 mod backups;
 mod command_line;

@@ -6,7 +6,6 @@
 //! acknowledged must be there, and nothing else but a beginning of the step under way.
 //!
 //! `make crash`; the power cuts need root and loop devices, the kills strace.
-#![expect(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;

@@ -31,7 +31,7 @@ function problemItem() {
 /** The list. A problem keeps its element, so it stays open while its message or the other problems change. */
 export function problemList() {
   const element = make('ul', { id: 'reasons', class: 'reasons' });
-  /** @type {Map<string, ReturnType<problemItem>>} */
+  /** @type {Map<string, ReturnType<typeof problemItem>>} */
   let items = new Map();
   /** @param {Problem[]} problems */
   function update(problems) {

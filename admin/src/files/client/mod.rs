@@ -445,7 +445,7 @@ impl Client {
         };
         let rest = rest.to_owned();
         // A connection with the long timeout is not used again.
-        self.wire = Some(wire).filter(|_| !is_long);
+        self.wire = (!is_long).then_some(wire);
         Ok(rest)
     }
 

@@ -75,7 +75,7 @@ impl Client {
         below: &RelPath,
         timeout: Duration,
     ) -> Result<Index, FileError> {
-        let index = index.map(|index| format!(" {index}")).unwrap_or_default();
+        let index = index.map_or_default(|index| format!(" {index}"));
         let all = if scope == Scope::All { " all" } else { "" };
         self.barrier(&format!("WAIT{index}{all}"), below, timeout)
     }

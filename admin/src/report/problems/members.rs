@@ -69,7 +69,7 @@ fn no_quorum(report: &StatusReport) -> Option<Problem> {
             format!("{role}{}", voter.node_id)
         };
         let lost = lost.map(name).collect::<Vec<_>>().join(" and ");
-        let advice = outage.as_ref().map(|_| outage_advice(&report.node_id)).unwrap_or_default();
+        let advice = outage.as_ref().map_or_default(|_| outage_advice(&report.node_id));
         format!(
             "only {reached} of {all} hosts that vote can be reached and {needed} are needed, so no \
              change can be committed. Changes in the folders are kept and will be replicated \

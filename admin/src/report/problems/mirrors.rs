@@ -59,7 +59,7 @@ fn of_mirror(
         );
     }
     let of_report = reports().find(|it| Some(it.ms_ago) == mirror.heard_ms_ago);
-    let hooks = of_report.map(|it| it.failing_hooks.as_slice()).unwrap_or_default();
+    let hooks = of_report.map_or_default(|it| it.failing_hooks.as_slice());
     all.extend(hooks.iter().flat_map(|hook| of_hook(name, hook)));
     // A node of 0.3.0 passes on only this summary.
     let summary = mirror.hooks.as_ref().and_then(|hooks| hooks.failure.clone());

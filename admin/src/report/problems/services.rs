@@ -194,7 +194,7 @@ fn failing_text(status: &WriterStatus, details: &ServiceDetails) -> Option<Strin
         turn.crashes > 0 || matches!(turn.end, Some(TurnEnd::Failed(_) | TurnEnd::FailedToStart(_)))
     });
     let last = last.map(|turn| {
-        let cause = details.last_ailment(turn).map(|it| format!(": {it}")).unwrap_or_default();
+        let cause = details.last_ailment(turn).map_or_default(|it| format!(": {it}"));
         format!(" (on {} it {}{cause})", turn.node, turn_words(turn))
     });
     Some(format!(

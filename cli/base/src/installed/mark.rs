@@ -26,6 +26,6 @@ pub fn has_id(top: &Path, id: FolderId<'_>) -> bool {
 /// The adviser for a folder of this host, without asking its daemon.
 #[must_use]
 pub fn adviser_of(top: &Path) -> Adviser {
-    let cluster_id = mark_of(top).map(|(cluster, _)| cluster).unwrap_or_default();
+    let cluster_id = mark_of(top).map_or_default(|(cluster, _)| cluster);
     Adviser { folder: Some(top.to_owned()), cluster_id, ..Adviser::default() }
 }

@@ -49,8 +49,7 @@ impl InstalledMirror {
     #[must_use]
     pub fn section(&self) -> String {
         let quoted = |path: &Path| serde_json::Value::from(path.to_string_lossy());
-        let work =
-            self.work_dir.as_ref().map(|it| format!("Work={}\n", quoted(it))).unwrap_or_default();
+        let work = self.work_dir.as_ref().map_or_default(|it| format!("Work={}\n", quoted(it)));
         format!(
             "[X-Pickbox]\nFolder={}\nState={}\n{work}",
             quoted(&self.folder),

@@ -153,7 +153,7 @@ mod tests {
             fs::write(root.path().join(format!("etc/pickbox/{name}.toml")), text).unwrap();
         };
         let chosen = |word, here: &str| match choose(&host, word, Path::new(here)) {
-            Ok(node) => node.map(|node| node.folder.display().to_string()).unwrap_or_default(),
+            Ok(node) => node.map_or_default(|node| node.folder.display().to_string()),
             Err(error) => error.to_string(),
         };
         install("www", "'/srv/site'");

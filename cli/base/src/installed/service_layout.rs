@@ -59,7 +59,7 @@ struct DataNote {
 #[must_use]
 pub fn data_paths(host: &Host<'_>, name: &str) -> Vec<PathBuf> {
     let note = serde_json::from_str::<DataNote>(&host.text(&note_path(name).to_string_lossy()));
-    note.map(|it| it.layout.paths(&it.folder.join(&it.directory))).unwrap_or_default()
+    note.map_or_default(|it| it.layout.paths(&it.folder.join(&it.directory)))
 }
 
 /// A directory of the folder, and where the service expects it.

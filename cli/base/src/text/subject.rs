@@ -41,7 +41,7 @@ pub fn advised(message: &str) -> String {
 /// The adviser for the subject. Without one it leaves all commands as they are.
 #[must_use]
 pub fn adviser() -> Adviser {
-    SUBJECT.with_borrow(Clone::clone).map(|lazy| Adviser::clone(&lazy)).unwrap_or_default()
+    SUBJECT.with_borrow(Clone::clone).map_or_default(|lazy| Adviser::clone(&lazy))
 }
 
 /// Many messages repeat a word of the command line.

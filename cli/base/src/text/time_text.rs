@@ -7,7 +7,7 @@ use jiff::fmt::rfc2822;
 use jiff::fmt::strtime::BrokenDownTime;
 use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::{Offset, TimeZone};
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 use crate::text::duration;
 
@@ -29,7 +29,7 @@ pub fn local_exact(wall_ms: u64) -> String {
 
 fn format_in(wall_ms: u64, zone: &TimeZone, format: &str) -> String {
     let Some(time) = timestamp(wall_ms) else { return "-".to_owned() };
-    let time = time.to_zoned(zone.clone());
+    let time = time.to_zoned_datetime(zone.clone());
     // When the clocks go back an hour is repeated, and only the offset tells its two rounds apart.
     let is_repeated = zone.to_ambiguous_timestamp(time.datetime()).is_ambiguous();
     time.strftime(&format!("{format}{}", if is_repeated { "%:z" } else { "" })).to_string()
@@ -46,10 +46,10 @@ fn timestamp(wall_ms: u64) -> Option<Timestamp> {
 /// With a phrase that says what is wrong.
 pub fn parse(text: &str) -> Result<u64, String> {
     let now = u64::try_from(pickbox_support::clock::wall().as_millis()).ok().and_then(timestamp);
-    before(text.trim(), &now.unwrap_or_default().to_zoned(TimeZone::system()))
+    before(text.trim(), &now.unwrap_or_default().to_zoned_datetime(TimeZone::system()))
 }
 
-fn before(text: &str, now: &Zoned) -> Result<u64, String> {
+fn before(text: &str, now: &ZonedDateTime) -> Result<u64, String> {
     let time = match age(text) {
         Some(age) => now.timestamp().checked_sub(age).ok(),
         None => as_other_programs_print(text)
@@ -81,7 +81,7 @@ fn age(text: &str) -> Option<Duration> {
 
 /// Rewrites a time that `date`, `journalctl` or a log of nginx prints, for [`on_the_clock`]. A day without a year is the
 /// last such day.
-fn as_logs_print(text: &str, now: &Zoned) -> Option<String> {
+fn as_logs_print(text: &str, now: &ZonedDateTime) -> Option<String> {
     const FORMATS: [&str; 10] = [
         "%a %b %e %T %Y",
         "%a %b %e %I:%M:%S %p %Y",
@@ -116,7 +116,7 @@ fn as_other_programs_print(text: &str) -> Option<Timestamp> {
 }
 
 /// `[DAY] [TIME] [ZONE]`. A time without a day is today's or, if that is yet to come, yesterday's.
-fn on_the_clock(text: &str, now: &Zoned) -> Option<Timestamp> {
+fn on_the_clock(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
     let (day, time, zone) = split(text);
     let now = now.with_time_zone(time_zone(zone, now)?);
     let at = |date: Date, time: Time| now.time_zone().to_timestamp(date.to_datetime(time)).ok();
@@ -157,7 +157,7 @@ fn split(text: &str) -> (&str, &str, &str) {
 }
 
 /// An offset, the name of a zone, or the abbreviation that `date` prints on this host.
-fn time_zone(text: &str, now: &Zoned) -> Option<TimeZone> {
+fn time_zone(text: &str, now: &ZonedDateTime) -> Option<TimeZone> {
     match text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text) {
         "" => Some(now.time_zone().clone()),
         "Z" | "z" | "UTC" | "GMT" => Some(TimeZone::UTC),
@@ -174,7 +174,7 @@ fn time_zone(text: &str, now: &Zoned) -> Option<TimeZone> {
 }
 
 /// The offset that had this abbreviation before the clocks of this host were last changed.
-fn offset_in_other_season(name: &str, now: &Zoned) -> Option<Offset> {
+fn offset_in_other_season(name: &str, now: &ZonedDateTime) -> Option<Offset> {
     let mut changes = now.time_zone().preceding(now.timestamp()).take(2);
     changes.find(|change| change.abbreviation() == name).map(|change| change.offset())
 }
@@ -194,9 +194,9 @@ mod tests {
     use super::*;
 
     /// 15:00 in Berlin, where the clocks went back on 25 October 2026.
-    fn now() -> Zoned {
+    fn now() -> ZonedDateTime {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
-        "2026-12-20T14:00:00Z".parse::<Timestamp>().unwrap().to_zoned(zone)
+        "2026-12-20T14:00:00Z".parse::<Timestamp>().unwrap().to_zoned_datetime(zone)
     }
 
     /// Source: `TZ=Europe/Berlin date -d TEXT +%s`.

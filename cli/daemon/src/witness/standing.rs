@@ -87,7 +87,7 @@ impl Board {
         name: String,
         cluster: Option<ClusterId>,
     ) -> Self {
-        let cluster = cluster.map(|id| id.to_string()).unwrap_or_default();
+        let cluster = cluster.map_or_default(|id| id.to_string());
         Self { disk, notifier, name, cluster, shown: String::new() }
     }
 

@@ -48,8 +48,7 @@ impl Message {
         let mut subject = vec![summary.subject(earlier, &place)];
         let mut lines = vec![time_text::local(wall_ms()), status.trim_end().to_owned()];
         // The services matter most to the reader, so they come first in the subject and in the text.
-        let services =
-            report.as_ref().map(|it| ServiceBrief::all(it, &view.services)).unwrap_or_default();
+        let services = report.as_ref().map_or_default(|it| ServiceBrief::all(it, &view.services));
         let outage = report.as_ref().ok().and_then(StatusReport::outage_headline);
         subject.splice(..0, outage.or_else(|| services_headline(&services)));
         lines.splice(..0, service_lines(&services, node));

@@ -72,7 +72,7 @@ impl HookCopy {
     fn find(hook: &str, link: &Path, settings: &HostSettings) -> Self {
         let names = CopyNames::new(link, settings.symlinks());
         let texts = |paths: &[PathBuf]| paths.iter().map(|it| it.display().to_string()).collect();
-        let mounts = MountSource::of(&names).map(|it| it.points("self")).unwrap_or_default();
+        let mounts = MountSource::of(&names).map_or_default(|it| it.points("self"));
         Self {
             hook: hook.to_owned(),
             link: link.display().to_string(),

@@ -172,7 +172,7 @@ impl ApplySetup {
         let kept = unpacking.keep_former(Path::new(BACKUPS))?;
         let kept = kept.map(|it| format!("The former files are kept in {}.", shell_path(it)));
         unpacking.make_equal().map_err(|error| {
-            let kept = kept.as_ref().map(|it| format!(" {it}")).unwrap_or_default();
+            let kept = kept.as_ref().map_or_default(|it| format!(" {it}"));
             CliError::Cluster(format!("{error}\nFix the cause, and repeat this command.{kept}"))
         })?;
         if let Some(kept) = kept {

@@ -50,7 +50,7 @@ impl SavedHook {
             programs.filter_map(|it| Some(find_program(Path::new(&it)).ok()?.to_str()?.to_owned())),
         );
         words.extend(job.check.clone());
-        let mut readers = job.copy_to.clone().map(|link| files_naming(&[link])).unwrap_or_default();
+        let mut readers = job.copy_to.clone().map_or_default(|link| files_naming(&[link]));
         readers.retain(|file| !brings.iter().any(|it| file.starts_with(it)));
         // Without the address of the daemon, which the new host finds in its settings.
         let definition = HookDefinition::new(stored.top(), None, &job)?;

@@ -213,7 +213,7 @@ impl FoundService {
                 "was not moved to {node}, and runs on {}, because {}{}",
                 turn.node,
                 failed_move_words(&record).unwrap_or_default(),
-                self.detail(why, &turn.node).map(|text| format!(" ({text})")).unwrap_or_default()
+                self.detail(why, &turn.node).map_or_default(|text| format!(" ({text})"))
             ))),
             _ => Err(self.failure(&format!(
                 "does not run on {node}. `pickbox service list` shows its state"
@@ -332,7 +332,7 @@ impl FoundService {
         let mut writers = fetch_status(self.session.target())?.writers.into_iter();
         let own = writers
             .find(|it| it.service.as_ref().is_some_and(|it| it.directory == self.record.directory));
-        Ok(own.map(|it| it.standbys).unwrap_or_default())
+        Ok(own.map_or_default(|it| it.standbys))
     }
 
     /// Changes the service without waiting for its supervisors.
@@ -351,7 +351,7 @@ impl FoundService {
     pub(super) fn details(&self) -> Result<ServiceDetails, CliError> {
         let mut all = fetch_listed(self.session.target(), Freshness::Local)?.into_iter();
         let own = all.find(|it| it.record.directory == self.record.directory);
-        Ok(own.map(|it| it.details).unwrap_or_default())
+        Ok(own.map_or_default(|it| it.details))
     }
 
     /// Returns the record when it is as wanted, or when the time is over. This outlasts an election.

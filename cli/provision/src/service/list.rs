@@ -95,7 +95,7 @@ fn services_of(session: &Session, shared: &SharedFlags) -> Result<Vec<Listed>, C
     let services = fetch_listed(session.target(), Freshness::Local).unwrap_or_default();
     let listed = |status: &WriterStatus| {
         let own = services.iter().find(|it| it.record.directory.to_string() == status.directory);
-        let condition = own.map(|it| it.details.condition_on(&status.writer)).unwrap_or_default();
+        let condition = own.map_or_default(|it| it.details.condition_on(&status.writer));
         let unknown = report.unknown(status);
         let maintenance = own.and_then(|it| it.maintenance);
         let maintenance = maintenance.filter(|it| it.until_ms.is_some() && unknown.is_none());

@@ -7,7 +7,7 @@ use pickbox_raft::names::{self, HostAnswer};
 use super::{Check, CheckedNode};
 
 pub(super) fn checks(node: &CheckedNode, report: Option<&StatusReport>) -> Vec<Check> {
-    let members = report.map(|report| report.members.as_slice()).unwrap_or_default();
+    let members = report.map_or_default(|report| report.members.as_slice());
     let mut addresses: Vec<&str> = members.iter().map(|member| member.address.as_str()).collect();
     addresses.extend(report.is_none().then_some(node.peer_address.as_str()));
     let is_cut_off = report.is_some_and(|report| report.leader_id.is_none() && !report.is_removed);

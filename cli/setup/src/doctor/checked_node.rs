@@ -96,7 +96,7 @@ impl CheckedNode {
         let is_node = is_named || holds_state(&options.state_dir);
         let dashboard = options.dashboard.map(|port| port.number);
         Ok(Self {
-            advice: installed.as_ref().map(|it| crate::advice(it, dashboard)).unwrap_or_default(),
+            advice: installed.as_ref().map_or_default(|it| crate::advice(it, dashboard)),
             work_dir: options.work_dir.clone(),
             peer_address: options.peer_address.to_string(),
             warnings: configuration.warnings(&options),

@@ -81,8 +81,7 @@ impl CheckedMirror {
             )),
             Ok(report) => {
                 checks.extend(report.reasons.iter().map(|problem| {
-                    let detail =
-                        problem.detail.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+                    let detail = problem.detail.as_ref().map_or_default(|it| format!(": {it}"));
                     Check::finding("mirror", format!("{}{detail}", problem.text), &status)
                 }));
                 checks.extend(report.notices.iter().map(|notice| Check::unknown("mirror", notice)));

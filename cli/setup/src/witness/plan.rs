@@ -64,7 +64,7 @@ impl WitnessPlan {
         // A witness that votes has no use for a token, so a repeated command changes nothing.
         let token = token.filter(|_| state.condition != Condition::Votes);
         let mut steps = Vec::new();
-        steps.extend(token.map(|token| state_steps(host, &witness, token)).unwrap_or_default());
+        steps.extend(token.map_or_default(|token| state_steps(host, &witness, token)));
         if known != Some(&witness) {
             steps.extend(unit_steps(host, &witness, &program()?));
         }

@@ -65,7 +65,7 @@ fn mode(entry: &PastEntry) -> String {
 impl PatchSection<'_> {
     /// The path now, or the last one.
     pub(super) fn path(&self) -> RelPath {
-        self.after.or(self.before).map(|(path, _)| path.clone()).unwrap_or_default()
+        self.after.or(self.before).map_or_default(|(path, _)| path.clone())
     }
 
     /// Whether the two sides have different bytes.

@@ -218,7 +218,7 @@ impl TreeCopy {
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             };
             for (path, entry, supply) in batch {
-                let moved = Some(&path).filter(|_| self.top.path != self.to);
+                let moved = (self.top.path != self.to).then_some(&path);
                 let moved = moved.and_then(|path| path.rebased(&self.top.path, &self.to));
                 if !output.add(&mut node, moved.as_ref().unwrap_or(&path), &entry, supply)? {
                     output.count_missing();

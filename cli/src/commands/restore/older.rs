@@ -161,7 +161,7 @@ fn there_above(node: &mut NodeClient, path: RelPath) -> Result<Vec<RelPath>, Cli
         let is_there = !there.is_empty()
             || node.ask(|client| client.stat(&path, Freshness::Fresh))?.entry.is_some();
         at = path.split().map(|(parent, _)| parent);
-        there.extend(Some(path).filter(|_| is_there));
+        there.extend(is_there.then_some(path));
     }
     Ok(there)
 }

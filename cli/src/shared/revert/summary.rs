@@ -104,8 +104,7 @@ impl JobSummary<'_> {
             vec![["WHAT", "PATH", "VERSION", "SIZE", "MODIFIED"].map(str::to_owned).to_vec()];
         for change in &self.achieved.done {
             let is_directory = change.data.body == Body::Directory;
-            let from =
-                change.from.as_ref().map(|from| format!(" (from {from})")).unwrap_or_default();
+            let from = change.from.as_ref().map_or_default(|from| format!(" (from {from})"));
             let path = format!("{}{}{from}", change.path, if is_directory { "/" } else { "" });
             let secs =
                 u64::try_from(change.data.attributes.mtime.secs).ok().filter(|_| !is_directory);

@@ -126,7 +126,6 @@ pub fn is_asked_for(words: &[OsString]) -> bool {
 }
 
 /// Follows the pauses of the supervisor, until that has ended.
-#[must_use]
 pub fn serve() -> ExitCode {
     let Ok(input) = io::stdin().as_fd().try_clone_to_owned() else { return ExitCode::FAILURE };
     let mut input = BufReader::new(PipeReader::from(input));

@@ -82,7 +82,6 @@ impl<'a> UnitKiller<'a> {
     }
 
     /// Fails unless it has ended the service.
-    #[must_use]
     pub fn serve(&self) -> ExitCode {
         let has_ended = Roster::read(self.0).is_some_and(|it| it.kill());
         if has_ended { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -438,7 +438,7 @@ impl Harness {
     fn forge(&mut self, words: &[&str]) {
         let (from, to) = words[0].split_once('>').expect("FROM>TO");
         let index = |key| Index::new(value(words, key).map_or(0, number));
-        let place = |key| value(words, key).map(position).unwrap_or_default();
+        let place = |key| value(words, key).map_or_default(position);
         let term = Term::new(value(words, "term").map_or(0, number));
         let entries = value(words, "entries").map_or_else(Vec::new, |list| {
             let entry = |at: &str| {

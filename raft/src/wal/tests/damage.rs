@@ -605,7 +605,7 @@ fn a_record_in_another_place_is_no_record() {
 #[test]
 fn a_record_with_another_sequence_offset_or_nonce_is_no_record() {
     let (disk, wal, ends) = log_of(2, 40);
-    let payload = postcard::to_allocvec(&vote(7)).unwrap();
+    let payload = postcard::to_vec(&vote(7)).unwrap();
     let right = Header { payload_crc: crc32fast::hash(&payload), ..next_header(&wal) };
     let term_after = |header: Header| {
         let mut record = Vec::new();

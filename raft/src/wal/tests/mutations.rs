@@ -316,15 +316,12 @@ fn numbers_at_their_end_are_refused() {
     let mark = Mark { at: end, members: members(1), keep_from: 1 };
     let head = Head { hard_state: vote(1), last: end, members: members(1), keep_from: 1 };
     let payloads = [
-        (RecordKind::Head, postcard::to_allocvec(&head).unwrap()),
-        (RecordKind::HardState, postcard::to_allocvec(&vote(u64::MAX)).unwrap()),
-        (
-            RecordKind::Truncate,
-            postcard::to_allocvec(&Cut { last: end, members: members(1) }).unwrap(),
-        ),
-        (RecordKind::Reset, postcard::to_allocvec(&mark).unwrap()),
-        (RecordKind::Compact, postcard::to_allocvec(&mark).unwrap()),
-        (RecordKind::Entry, postcard::to_allocvec(&entry(u64::MAX, u64::MAX, 10)).unwrap()),
+        (RecordKind::Head, postcard::to_vec(&head).unwrap()),
+        (RecordKind::HardState, postcard::to_vec(&vote(u64::MAX)).unwrap()),
+        (RecordKind::Truncate, postcard::to_vec(&Cut { last: end, members: members(1) }).unwrap()),
+        (RecordKind::Reset, postcard::to_vec(&mark).unwrap()),
+        (RecordKind::Compact, postcard::to_vec(&mark).unwrap()),
+        (RecordKind::Entry, postcard::to_vec(&entry(u64::MAX, u64::MAX, 10)).unwrap()),
     ];
     let (disk, shape) = written();
     let file = files(&disk)[0].clone();

@@ -89,7 +89,7 @@ impl<'t> ChunkTables<'t> {
     pub(crate) fn places(&self, id: ChunkId) -> Result<Vec<(ContentId, u64)>, Error> {
         let mut places = Vec::new();
         let (first, last) = (place_key(id, 0), place_key(id, u64::MAX));
-        for row in self.places.range::<&PlaceKey>(&first..=&last)?.rev().take(PLACES_MAX) {
+        for row in self.places.range(&first..=&last)?.rev().take(PLACES_MAX) {
             let (key, offset) = row?;
             let content = self.contents.get(number_in(key.value()))?;
             places.extend(content.map(|content| (ContentId(content.value()), offset.value())));
@@ -167,7 +167,7 @@ impl<'t> ChunkTables<'t> {
     ) -> Result<(u64, Option<PlaceKey>), Error> {
         let (mut orphans, mut last) = (0, None);
         let start = after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        for row in self.places.range::<&PlaceKey>((start, Bound::Unbounded))?.take(limit) {
+        for row in self.places.range((start, Bound::Unbounded))?.take(limit) {
             let key = *row?.0.value();
             orphans += u64::from(self.contents.get(number_in(&key))?.is_none());
             last = Some(key);

@@ -50,7 +50,7 @@ impl Origin {
 
     /// Marks an object. That is not possible for the file of another user, or without extended attributes.
     pub(super) fn write(&self, object: &File) {
-        let Ok(mark) = postcard::to_allocvec(self) else { return };
+        let Ok(mark) = postcard::to_vec(self) else { return };
         if let Err(error) = object.set_mark(&mark) {
             log::debug!("event=history_not_marked error=\"{error}\"");
         }

@@ -87,7 +87,7 @@ impl ContentWorker {
     fn send_awaited_pages(&mut self, source: Source) {
         for (peer, (offset, form)) in self.lists.awaited.remove(&source).unwrap_or_default() {
             let chunker = self.lists.readers.get(&source).map(|reader| &reader.chunker);
-            let page = page_at(chunker.map(Chunker::chunks).unwrap_or_default(), offset);
+            let page = page_at(chunker.map_or_default(Chunker::chunks), offset);
             let wanted = PAGE_CHUNKS_MIN * if offset < LONG_PAGES_FROM { 1 } else { 4 };
             if page.len() < wanted && chunker.is_some_and(|chunker| chunker.rest() > 0) {
                 self.lists.awaited.entry(source).or_default().insert(peer, (offset, form));

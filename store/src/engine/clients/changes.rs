@@ -122,7 +122,7 @@ impl Engine {
         let upto = self.index.position().index;
         let row = if new.is_empty() { None } else { Some(tables::encode(&new)?) };
         save_changes_of(&self.index, floor, upto, row.as_deref())?;
-        let known = postcard::to_allocvec(&(floor, upto)).map_err(|_| Fatal::Encode)?;
+        let known = postcard::to_vec(&(floor, upto)).map_err(|_| Fatal::Encode)?;
         self.set_meta(KNOWN_ROW, &known)?;
         self.clients.changes.saved = upto;
         Ok(())

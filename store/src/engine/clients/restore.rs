@@ -126,7 +126,7 @@ impl Engine {
             return Ok(self.take_source(source, room).map(RestoredContent::Here));
         };
         let FileData { body, attributes } = *data;
-        let name = content_of(&body).0.map(|content| content.to_string()).unwrap_or_default();
+        let name = content_of(&body).0.map_or_default(|content| content.to_string());
         Ok(Ok(RestoredContent::Version(name, Incoming { body, attributes, inline: None })))
     }
 

@@ -55,7 +55,7 @@ impl Engine {
             return Ok(());
         }
         self.cluster.comparison.outvoted = Some(position);
-        let bytes = postcard::to_allocvec(&position).map_err(|_| Fatal::Encode)?;
+        let bytes = postcard::to_vec(&position).map_err(|_| Fatal::Encode)?;
         // This only makes the next tick commit the index. The note is durable with the next checkpoint.
         self.lifecycle.index_changed = true;
         self.set_meta(OUTVOTED_ROW, &bytes)

@@ -53,7 +53,7 @@ impl Engine {
     /// Stores an order durably. `is_for_all` says that this node still has to distribute it. Returns false if the
     /// disk has no space for it; the former order then stays.
     fn store_order(&self, order: &Order, is_for_all: bool) -> Result<bool, Fatal> {
-        let bytes = postcard::to_allocvec(&(order, is_for_all)).map_err(|_| Fatal::Encode)?;
+        let bytes = postcard::to_vec(&(order, is_for_all)).map_err(|_| Fatal::Encode)?;
         let root = self.disk.state.dir()?;
         let mut former = files_called(&root, PREFIX)?;
         let name = Name::made(format!("{PREFIX}{}.{}", order.at_ms, u8::from(is_for_all)));

@@ -30,7 +30,7 @@ pub fn reread(bytes: &[u8]) -> Option<Vec<u8>> {
         message @ PeerMessage::Ask { .. } => message,
         _ => return None,
     };
-    postcard::to_allocvec(&message).ok()
+    postcard::to_vec(&message).ok()
 }
 
 /// Examples of all requests and responses, as nodes send them.
@@ -100,7 +100,7 @@ pub fn examples() -> Vec<Vec<u8>> {
     let asks: Vec<_> =
         asks.map(|question| PeerMessage::Ask { version, number, question }).collect();
     let tells = tells.map(|told| PeerMessage::Tell { version, number, told });
-    asks.iter().chain(&tells).filter_map(|message| postcard::to_allocvec(message).ok()).collect()
+    asks.iter().chain(&tells).filter_map(|message| postcard::to_vec(message).ok()).collect()
 }
 
 /// A status with the optional and nested parts filled in.
@@ -121,5 +121,5 @@ pub fn encode_node_status(number: u64, vitals: NodeStatus, path_hash: u64) -> Ve
     let told = PeerResponse::NodeStatus(Box::new(vitals), path_hash).bounded();
     let message = PeerMessage::Tell { version: QUESTIONS_VERSION, number, told };
     // Encoding plain values does not fail; the receiver would drop an empty message.
-    postcard::to_allocvec(&message).unwrap_or_default()
+    postcard::to_vec(&message).unwrap_or_default()
 }

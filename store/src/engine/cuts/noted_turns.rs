@@ -29,7 +29,7 @@ pub(in crate::engine) fn add(index: &IndexDb, token: files::Index) -> Result<(),
     let known = || index.services().all().iter().flat_map(|record| &record.turns);
     turns.retain(|noted| *noted != token && known().any(|turn| turn.token == *noted));
     turns.push(token);
-    set_meta_of(index, ROW, &postcard::to_allocvec(&turns).map_err(|_| Fatal::Encode)?)
+    set_meta_of(index, ROW, &postcard::to_vec(&turns).map_err(|_| Fatal::Encode)?)
 }
 
 /// Drops all notes, because the folder is not the one of the last run.

@@ -74,7 +74,7 @@ impl Engine {
         if !self.has_brake() {
             return Ok(());
         }
-        let bytes = postcard::to_allocvec(&self.deletions.overwrites.count);
+        let bytes = postcard::to_vec(&self.deletions.overwrites.count);
         self.set_meta(COUNT_ROW, &bytes.map_err(|_| Fatal::Encode)?)
     }
 

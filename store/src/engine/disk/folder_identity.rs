@@ -228,7 +228,7 @@ pub(in crate::engine) fn check(
     let stat = if is_marked { *stat } else { folder.root().stat_self()? };
     let now = RootIdentity { ino: stat.ino, btime: stat.btime, marked };
     if known != Some(now) {
-        let bytes = postcard::to_allocvec(&now).map_err(|_| Fatal::Encode)?;
+        let bytes = postcard::to_vec(&now).map_err(|_| Fatal::Encode)?;
         set_meta_of(index, ROOT_ROW, &bytes)?;
     }
     Ok(Checked { standing, mark: marked.then_some(ours), former_member })

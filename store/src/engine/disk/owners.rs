@@ -97,7 +97,7 @@ impl Owners {
         };
         let owner = owner.map(|owner| self.with_former_words(owner, stat.ids(), before));
         // A `stat` shows no extended attributes. They stay until they are read again, or they would count as removed.
-        let xattrs = before.map(|before| before.xattrs.clone()).unwrap_or_default();
+        let xattrs = before.map_or_default(|before| before.xattrs.clone());
         // What this disk could not store, such as a mode on FAT. Without the note, that lack would be sent as an edit.
         let unsupported = before.and_then(|before| before.unsupported.clone());
         Seen { stat, body, owner, xattrs, unsupported }

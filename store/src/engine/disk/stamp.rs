@@ -133,7 +133,7 @@ impl Engine {
         let at_least = next.max(self.wall_now_ms());
         match self.disk.state.work_dir().and_then(|dir| advance(&dir, at_least)) {
             Ok(note) => {
-                self.set_meta(STAMP_ROW, &postcard::to_allocvec(&note).map_err(|_| Fatal::Encode)?)
+                self.set_meta(STAMP_ROW, &postcard::to_vec(&note).map_err(|_| Fatal::Encode)?)
             }
             Err(error) => {
                 // The index keeps its former note, so it is not ahead of the disk.

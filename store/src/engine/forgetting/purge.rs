@@ -91,7 +91,7 @@ impl Engine {
         // The checkpoint syncs the removals before it stores that they are done.
         self.lifecycle.unsynced.insert_all();
         self.checkpoint_within(0);
-        self.set_meta(DONE_ROW, &postcard::to_allocvec(&through).map_err(|_| Fatal::Encode)?)
+        self.set_meta(DONE_ROW, &postcard::to_vec(&through).map_err(|_| Fatal::Encode)?)
     }
 
     /// Whether the log may still have forgotten contents. Meanwhile it is not kept for members that are behind.

@@ -92,7 +92,7 @@ impl Engine {
             return Ok(None);
         };
         let steps = reftable::recoveries(stack.concat(), dropped);
-        let repository = directory.split().map(|(above, _)| above).unwrap_or_default();
+        let repository = directory.split().map_or_default(|(above, _)| above);
         // No step is left if the present refs already have the lost updates. The alarm then ends by itself.
         Ok((!steps.is_empty()).then(|| advice(&repository, &steps, &tables)))
     }

@@ -237,7 +237,7 @@ impl Engine {
         files.extend(self.occupants(sought)?.into_iter().map(|(file, _)| file));
         files.dedup();
         for file in files.clone() {
-            let lines = self.index.record(file)?.map(|record| record.losing).unwrap_or_default();
+            let lines = self.index.record(file)?.map_or_default(|record| record.losing);
             files.extend(lines.into_iter().map(|line| line.copy));
         }
         Ok(files)

@@ -144,7 +144,7 @@ impl Engine {
         }
         backfill.versions = Pass::After(None);
         backfill.from = self.index.position().index;
-        let row = postcard::to_allocvec(&backfill.missed_after).map_err(|_| Fatal::Encode)?;
+        let row = postcard::to_vec(&backfill.missed_after).map_err(|_| Fatal::Encode)?;
         self.set_meta(VERSIONS_ROW, &row)
     }
 

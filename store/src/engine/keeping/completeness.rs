@@ -102,7 +102,7 @@ impl Engine {
         let rows = rows.iter().filter(|row| !self.index.services().has_cuts_above(&row.path));
         let Some(newest) = rows.map(horizon_of).max() else { return Ok(()) };
         let newest = newest.max(self.pruned_until()?);
-        self.set_meta(PRUNED, &postcard::to_allocvec(&newest).map_err(|_| Fatal::Encode)?)
+        self.set_meta(PRUNED, &postcard::to_vec(&newest).map_err(|_| Fatal::Encode)?)
     }
 
     fn pruned_until(&self) -> Result<Horizon, Fatal> {

@@ -75,7 +75,7 @@ impl FormerStarts {
 
     fn note(index: &IndexDb, latest: Time) -> Result<(), Fatal> {
         let earlier = Self::load(index)?.map(|starts| starts.latest);
-        let bytes = postcard::to_allocvec(&Self { earlier, latest }).map_err(|_| Fatal::Encode)?;
+        let bytes = postcard::to_vec(&Self { earlier, latest }).map_err(|_| Fatal::Encode)?;
         set_meta_of(index, FORMER_STARTS_ROW, &bytes)
     }
 }
@@ -125,7 +125,7 @@ pub(in crate::engine) fn decide(index: &IndexDb, rule: ExistingFilesPolicy) -> R
 }
 
 fn write_note(index: &IndexDb, note: AdoptionNote) -> Result<(), Fatal> {
-    let bytes = postcard::to_allocvec(&note).map_err(|_| Fatal::Encode)?;
+    let bytes = postcard::to_vec(&note).map_err(|_| Fatal::Encode)?;
     set_meta_of(index, ADOPTING_ROW, &bytes)
 }
 

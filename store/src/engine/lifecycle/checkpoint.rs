@@ -249,7 +249,7 @@ impl Engine {
         let index = position.index.min(self.lifecycle.checkpoint.placed);
         self.lifecycle.checkpoint.floor = LogPosition { index, ..position };
         let bytes =
-            postcard::to_allocvec(&self.lifecycle.checkpoint.floor).map_err(|_| Fatal::Encode)?;
+            postcard::to_vec(&self.lifecycle.checkpoint.floor).map_err(|_| Fatal::Encode)?;
         self.set_meta("floor", &bytes)?;
         if std::mem::take(&mut self.lifecycle.checkpoint.settles_outage) {
             // This is the key of the open power outage.

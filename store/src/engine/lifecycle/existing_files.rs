@@ -125,7 +125,7 @@ impl Engine {
     /// The directory that takes files moved out of the directory of `path`, created if missing.
     fn discarded(&self, path: &RelPath) -> Result<Dir, FolderError> {
         let mut at = self.disk.state.child(DISCARDED)?;
-        let above = path.split().map(|(above, _)| above).unwrap_or_default();
+        let above = path.split().map_or_default(|(above, _)| above);
         for name in above.names() {
             at = match at.mkdir(&name, 0o700) {
                 Err(FolderError::Exists(_)) => at.open_dir(&name)?,

@@ -18,7 +18,7 @@ const FIRST_FILES_ROW: &str = "first_files";
 
 /// Stores that the files from before this time are first files; durable with the next checkpoint.
 pub(super) fn note(index: &IndexDb, since: Time) -> Result<(), Fatal> {
-    set_meta_of(index, FIRST_FILES_ROW, &postcard::to_allocvec(&since).map_err(|_| Fatal::Encode)?)
+    set_meta_of(index, FIRST_FILES_ROW, &postcard::to_vec(&since).map_err(|_| Fatal::Encode)?)
 }
 
 impl Engine {

@@ -32,7 +32,7 @@ pub(in crate::engine) fn note_installed(
     index: &IndexDb,
     position: LogPosition,
 ) -> Result<(), Fatal> {
-    let bytes = postcard::to_allocvec(&position).map_err(|_| Fatal::Encode)?;
+    let bytes = postcard::to_vec(&position).map_err(|_| Fatal::Encode)?;
     set_meta_of(index, INSTALLED_ROW, &bytes)
 }
 

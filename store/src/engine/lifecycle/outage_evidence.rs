@@ -31,7 +31,7 @@ impl Engine {
     /// later run may still have files to judge.
     pub(super) fn note_last_write(&mut self) -> Result<(), Fatal> {
         let written = self.rows.former_written();
-        let bytes = postcard::to_allocvec(&written).map_err(|_| Fatal::Encode)?;
+        let bytes = postcard::to_vec(&written).map_err(|_| Fatal::Encode)?;
         self.set_meta(OUTAGE_LAST_WRITE, &bytes)
     }
 

@@ -171,7 +171,7 @@ impl Engine {
     }
 
     fn set_outage_entry(&mut self, row: &str, index: Index, time: Time) -> Result<(), Fatal> {
-        self.set_meta(row, &postcard::to_allocvec(&(index, time)).map_err(|_| Fatal::Encode)?)
+        self.set_meta(row, &postcard::to_vec(&(index, time)).map_err(|_| Fatal::Encode)?)
     }
 
     /// Makes a file suspect. Its row forgets the content, so that the file is read again although its times are
@@ -385,7 +385,7 @@ impl Engine {
 
     /// Stores an open outage; durable with the next checkpoint.
     pub(in crate::engine) fn note_outage(&mut self, outage: Outage) -> Result<(), Fatal> {
-        let bytes = postcard::to_allocvec(&outage).map_err(|_| Fatal::Encode)?;
+        let bytes = postcard::to_vec(&outage).map_err(|_| Fatal::Encode)?;
         self.lifecycle.outage = Some(outage);
         self.set_meta("cut", &bytes)
     }

@@ -49,7 +49,7 @@ impl Engine {
         // A second change of attributes can hide in the same way.
         self.sightings.review = AttributeReview::new(self.lifecycle.racy.since);
         let Some(since) = self.lifecycle.racy.since else { return Ok(()) };
-        let bytes = postcard::to_allocvec(&since).map_err(|_| Fatal::Encode)?;
+        let bytes = postcard::to_vec(&since).map_err(|_| Fatal::Encode)?;
         self.set_meta(RACY_ROW, &bytes)
     }
 
@@ -59,7 +59,7 @@ impl Engine {
         if rows.is_empty() {
             return Ok(());
         }
-        let bytes = postcard::to_allocvec(rows).map_err(|_| Fatal::Encode)?;
+        let bytes = postcard::to_vec(rows).map_err(|_| Fatal::Encode)?;
         self.set_meta(EXPLAINED_ROW, &bytes)
     }
 

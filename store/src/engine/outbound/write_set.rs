@@ -35,7 +35,7 @@ impl WriteSet {
         }
         // Paths below it sort after it. Between them may be others whose names only begin with the same bytes.
         let begins = |other: &&RelPath| other.as_bytes().starts_with(path.as_bytes());
-        self.0.range::<RelPath, _>(path..).take_while(begins).any(|other| other.is_within(path))
+        self.0.range(path..).take_while(begins).any(|other| other.is_within(path))
     }
 }
 

@@ -533,7 +533,7 @@ impl Explanation {
     /// one that should last a moment is reported here if it takes long. While the node itself is writing, no person has
     /// to act.
     fn of_database(why: &DatabaseWait, user: Option<&str>) -> Self {
-        let user = user.map(|user| format!("; {user} is using it")).unwrap_or_default();
+        let user = user.map_or_default(|user| format!("; {user} is using it"));
         let text = format!("was changed on another host, but the SQLite database here {why}{user}");
         if *why == DatabaseWait::Moment {
             return Self::new(Reason::Placing, text);

@@ -187,7 +187,7 @@ impl WorkTable {
     }
 
     pub(super) fn take_changed(&mut self) -> BTreeSet<LocalId> {
-        self.changed.as_mut().map(std::mem::take).unwrap_or_default()
+        self.changed.as_mut().map_or_default(std::mem::take)
     }
 
     pub(super) fn next_held_change(&mut self) -> Option<LocalId> {

@@ -47,8 +47,8 @@ impl Engine {
         let files = &self.scrubs.rotten;
         let inodes = &self.scrubs.known;
         for (row, is_empty, bytes) in [
-            (ROTTEN_ROW, files.is_empty(), postcard::to_allocvec(files)),
-            (INODES_ROW, inodes.is_empty(), postcard::to_allocvec(inodes)),
+            (ROTTEN_ROW, files.is_empty(), postcard::to_vec(files)),
+            (INODES_ROW, inodes.is_empty(), postcard::to_vec(inodes)),
         ] {
             let bytes = bytes.map_err(|_| Fatal::Encode)?;
             let is_stored = self.meta(row)?.map_or(is_empty, |stored| stored == bytes);

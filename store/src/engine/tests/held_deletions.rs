@@ -777,7 +777,7 @@ fn a_decision_is_not_sent_to_an_older_node() {
             status.missing_hooks,
             path_hash,
         );
-        bytes.truncate(bytes.len() - postcard::to_allocvec(&later).unwrap().len());
+        bytes.truncate(bytes.len() - postcard::to_vec(&later).unwrap().len());
     });
     assert!(
         matches!(&answer, Answer::Blocked(why) if why.contains("Run this command on node2")),
@@ -994,7 +994,7 @@ fn approving_deletions_does_not_let_the_overwrites_of_another_hold_go_on() {
     // As the last run would have stored a small history.
     let count = (Brake::default(), HistoryRoom { bytes: 1 << 30, versions: 8 }, 0_u64);
     let engine = fleet.hosts[1].engine();
-    engine.set_meta("overwrites", &postcard::to_allocvec(&count).unwrap()).unwrap();
+    engine.set_meta("overwrites", &postcard::to_vec(&count).unwrap()).unwrap();
     engine.load_overwrites().unwrap();
     let held_files =
         |fleet: &mut Fleet| held(fleet).iter().map(|line| line.files).collect::<Vec<_>>();

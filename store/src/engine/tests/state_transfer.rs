@@ -433,7 +433,7 @@ fn giving_a_state_lets_entries_through_after_every_page() {
         fleet.append(Content::Noop);
     }
     let at_least = fleet.hosts[0].engine().index.position();
-    let begin = postcard::to_allocvec(&PeerMessage::Begin { at_least }).unwrap();
+    let begin = postcard::to_vec(&PeerMessage::Begin { at_least }).unwrap();
     for from in 1..5 {
         hand(&mut fleet, from, &begin);
     }
@@ -458,7 +458,7 @@ fn giving_a_state_lets_entries_through_after_every_page() {
                 let to = fleet.hosts[letter.to].id;
                 let position = fleet.hosts[0].engine().lifecycle.catchup.given_to(to).unwrap();
                 let ask = PeerMessage::Continue { position, cursor };
-                let bytes = postcard::to_allocvec(&ask).unwrap();
+                let bytes = postcard::to_vec(&ask).unwrap();
                 hand(&mut fleet, letter.to, &bytes);
             }
         }

@@ -324,7 +324,7 @@ impl GuardTerms {
 }
 
 fn directory_of(path: &RelPath) -> RelPath {
-    path.split().map(|(above, _)| above).unwrap_or_default()
+    path.split().map_or_default(|(above, _)| above)
 }
 
 /// The change that has taken these versions away, up to the entry `last`.

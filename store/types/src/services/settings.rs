@@ -336,7 +336,7 @@ mod tests {
     fn the_reports_take_no_room_in_the_stored_details_of_level_11() {
         let details =
             ServiceDetails { settings: Hosts::with([0, 1, 0]).reports, ..Default::default() };
-        let stored = postcard::to_allocvec(&details).unwrap();
+        let stored = postcard::to_vec(&details).unwrap();
         // Four sets of parts, the notices, the conditions and the turns.
         assert_eq!(stored, [0; 7]);
         assert_eq!(postcard::from_bytes(&stored), Ok(ServiceDetails::default()));

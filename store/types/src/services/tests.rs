@@ -224,7 +224,7 @@ fn a_notice_lasts_while_its_host_keeps_its_role_and_the_records_are_stored_as_be
     for node in ["a", "b"] {
         log.act(node, ServiceAction::Stand { name: None, trouble: None }).unwrap();
     }
-    let stored = postcard::to_allocvec(&log.services.0).unwrap();
+    let stored = postcard::to_vec(&log.services.0).unwrap();
     let parts = ServiceParts { units: ["db.service".to_owned()].into(), ..ServiceParts::default() };
     log.act("a", ServiceAction::Define(Box::new(parts.clone()))).unwrap();
     for (node, is_bar) in [("a", false), ("b", true), ("stranger", true)] {
@@ -232,7 +232,7 @@ fn a_notice_lasts_while_its_host_keeps_its_role_and_the_records_are_stored_as_be
     }
     let details = |log: &Log| log.services.details()[&path()].clone();
     assert_eq!(details(&log).notices.keys().collect::<Vec<_>>(), ["a", "b"]);
-    assert_eq!(postcard::to_allocvec(&log.services).unwrap(), stored);
+    assert_eq!(postcard::to_vec(&log.services).unwrap(), stored);
     log.claim("b");
     assert_eq!(details(&log), ServiceDetails { parts, ..ServiceDetails::default() });
     let large =
@@ -251,7 +251,7 @@ fn attributes_that_a_service_has_left_behind_are_reported_until_the_admin_ends_t
     };
     let nodes = |log: &Log| {
         let reports = log.services.attributes().remove(&path()).cloned().unwrap_or_default();
-        [reports.present, reports.dropped].map(|it| it.map(|it| it.node).unwrap_or_default())
+        [reports.present, reports.dropped].map(|it| it.map_or_default(|it| it.node))
     };
     let finding = AttributeFinding::new([&b"security.NTACL"[..]], &path());
     let report = |log: &mut Log, node, is_found: bool, writer| {

@@ -46,7 +46,7 @@ impl Drawer<'_> {
         Query::SetHook(Box::new(HookStatus {
             name,
             trigger: if is_alert { HookTrigger::Status } else { HookTrigger::Changes },
-            path: Some(path).filter(|_| !is_alert),
+            path: (!is_alert).then_some(path),
             state: HookState::Pending,
             done_index: self.world.random.between(0, 1),
             is_transient,

@@ -32,7 +32,7 @@ fn a_full_disk_stops_placing_and_nothing_else() {
     }
     cluster.write(1, "large", vec![7; 3 << 20]);
     cluster.await_that("the others have it and node3 says why not", |cluster| {
-        let why = cluster.status(2).map(|report| report.waiting).unwrap_or_default();
+        let why = cluster.status(2).map_or_default(|report| report.waiting);
         cluster.read(0, "large").is_some_and(|bytes| bytes.len() == 3 << 20)
             && why.iter().any(|why| why.contains("the disk is full"))
     });
@@ -112,7 +112,7 @@ fn what_a_majority_cannot_hold_is_named() {
     cluster.await_converged();
     cluster.write(0, "large", vec![7; 300 << 20]);
     cluster.await_that("node1 names who lacks room", |cluster| {
-        let why = cluster.status(0).map(|report| report.waiting).unwrap_or_default();
+        let why = cluster.status(0).map_or_default(|report| report.waiting);
         let named = |name: &str| why.iter().any(|why| why.contains(name));
         named("large: waiting until a majority")
             && named("node2 has no space")

@@ -38,7 +38,7 @@ impl Site {
         await_service(&cluster, "node1", &["node2"]);
         // Until a host has applied the declarations, it patches copies.
         cluster.await_that("a standby without readers", |cluster| {
-            let writers = cluster.status(1).map(|it| it.writers).unwrap_or_default();
+            let writers = cluster.status(1).map_or_default(|it| it.writers);
             writers.iter().flat_map(|it| &it.service).any(|it| it.without_readers.len() == 2)
         });
         work(&cluster, 0, &format!("seq 9999999 | head -c {SIZE} >>table"));

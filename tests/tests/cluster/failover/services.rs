@@ -26,7 +26,7 @@ pub(crate) fn stop(owner: Child) {
 
 pub(crate) fn await_service(cluster: &Cluster, writer: &str, standbys: &[&str]) {
     cluster.await_that("the service and its standbys", |cluster| {
-        let writers = cluster.status(0).map(|it| it.writers).unwrap_or_default();
+        let writers = cluster.status(0).map_or_default(|it| it.writers);
         writers.iter().any(|it| it.is_running && it.writer == writer && it.standbys == standbys)
     });
 }

@@ -35,7 +35,7 @@ fn on_full_disks_the_past_is_read_and_a_snapshot_is_deleted() {
     change(&cluster, 0, "rm large");
     // The node that deleted the file fetches it again. A fetch that fails on a full disk frees its space.
     cluster.await_that("all nodes keep the file", |cluster| {
-        let nodes = cluster.status(0).map(|it| it.nodes).unwrap_or_default();
+        let nodes = cluster.status(0).map_or_default(|it| it.nodes);
         let pinned = nodes.iter().filter_map(|node| Some(node.history()?.pinned_bytes));
         pinned.filter(|bytes| *bytes >= 80 << 20).count() == 3
     });

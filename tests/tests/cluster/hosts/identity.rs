@@ -8,7 +8,7 @@ use pickbox_tests::cluster::hosts::{Host, are_wanted};
 use pickbox_tests::cluster::{Cluster, Daemon, Place};
 
 fn has_alarm(cluster: &Cluster, node: usize, words: &str) -> bool {
-    let alarms = cluster.status(node).map(|report| report.alarms).unwrap_or_default();
+    let alarms = cluster.status(node).map_or_default(|report| report.alarms);
     alarms.iter().any(|alarm| alarm.contains(words))
 }
 

@@ -7,7 +7,7 @@ use pickbox_tests::cluster::hosts::are_wanted;
 fn await_late(cluster: &Cluster, asked: usize, member: usize, words: &str) {
     let id = format!("late,member={}", cluster.daemon(member).name);
     cluster.await_that(words, |cluster| {
-        let problems = cluster.status(asked).map(|report| report.reasons).unwrap_or_default();
+        let problems = cluster.status(asked).map_or_default(|report| report.reasons);
         problems.iter().any(|it| it.id().to_string() == id && it.text.contains(words))
     });
 }

@@ -2,8 +2,6 @@
 //!
 //! `SEED` is the first seed, `RUNS` the number of seeds, and `STEPS` the length of each.
 
-#![expect(clippy::print_stdout, reason = "the steps tell how a failure came about")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;

@@ -32,7 +32,7 @@ fn refused(cluster: &Cluster, node: usize) -> Output {
 
 /// The keys that a node lists for all members, in the order of the names.
 fn keys(cluster: &Cluster, asked: usize) -> Vec<String> {
-    let mut members = cluster.status(asked).map(|report| report.members).unwrap_or_default();
+    let mut members = cluster.status(asked).map_or_default(|report| report.members);
     members.sort_by(|one, other| one.node_id.cmp(&other.node_id));
     members.into_iter().map(|member| member.key.unwrap()).collect()
 }

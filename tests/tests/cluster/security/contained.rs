@@ -169,7 +169,7 @@ fn nobody_reads_the_state_directory() {
     for path in everything(&state) {
         let meta = path.symlink_metadata().unwrap();
         let place = path.strip_prefix(&state).unwrap().iter().next().map(ToOwned::to_owned);
-        let place = place.map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+        let place = place.map_or_default(|name| name.to_string_lossy().into_owned());
         *kinds.entry(place.clone()).or_default() += 1;
         let mode = meta.mode() & 0o7777;
         let shown = path.display();

@@ -239,8 +239,7 @@ impl Addition {
         {
             return Ok(());
         }
-        let flag =
-            self.node.installed.name.as_ref().map(|it| format!(" --name {it}")).unwrap_or_default();
+        let flag = self.node.installed.name.as_ref().map_or_default(|it| format!(" --name {it}"));
         refuse(format!(
             "The folder does not replicate owners, so its daemon and {} could not use each other's files. Run this on \
              each host first: pickbox setup {}{flag} --keep-owners",

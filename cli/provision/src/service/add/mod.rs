@@ -270,7 +270,7 @@ impl Addition {
     fn new_mounts(&self) -> Vec<DataMount> {
         let former = self.note.former.as_ref().map(|it| &it.layout);
         let before = former.or(self.known.as_ref().map(|it| &it.layout));
-        let before = before.map(|it| it.mounts(&self.note.place())).unwrap_or_default();
+        let before = before.map_or_default(|it| it.mounts(&self.note.place()));
         let mut mounts = self.note.mounts();
         mounts.retain(|it| before.iter().all(|old| old.point != it.point));
         mounts

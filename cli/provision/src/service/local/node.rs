@@ -93,7 +93,7 @@ impl LocalNode {
     pub(crate) fn parts(&self, directory: &RelPath) -> Result<ServiceParts, CliError> {
         let all = patiently(|| fetch_listed(&self.target, Freshness::Local))?;
         let own = all.into_iter().find(|it| it.record.directory == *directory);
-        Ok(own.map(|it| it.details.parts).unwrap_or_default())
+        Ok(own.map_or_default(|it| it.details.parts))
     }
 
     /// The records as far as this node has the log.

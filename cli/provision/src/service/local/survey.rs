@@ -83,7 +83,7 @@ impl Survey {
 /// The names of an entry's attributes that other hosts would lack. One that cannot be read fails the copy later.
 fn unreplicated_attributes(data: Option<&Folder>, path: Option<&RelPath>) -> Vec<Vec<u8>> {
     let read = data.zip(path).and_then(|(data, path)| data.attributes_at(path).ok());
-    read.map(|(found, _)| found.unreplicated()).unwrap_or_default()
+    read.map_or_default(|(found, _)| found.unreplicated())
 }
 
 pub(crate) fn is_mount_point(path: &Path) -> bool {

@@ -64,8 +64,7 @@ impl Removal {
     }
 
     fn look(&mut self) {
-        self.sight =
-            self.node.as_ref().map(|it| Sight::of(it, &self.note.directory)).unwrap_or_default();
+        self.sight = self.node.as_ref().map_or_default(|it| Sight::of(it, &self.note.directory));
     }
 
     pub(crate) fn run(

@@ -167,7 +167,7 @@ impl ServiceReview<'_> {
             let moments =
                 MomentSearch { node, service, now: job.now, probe, accepts_present: false }
                     .around(at)?;
-            let also = obstacle.map(|it| format!(" Also, {it}.")).unwrap_or_default();
+            let also = obstacle.map_or_default(|it| format!(" Also, {it}."));
             let offer = if offers_part {
                 self.offer_part(service, moments)
             } else {

@@ -145,7 +145,7 @@ impl SubjectService {
     pub(super) fn order_command(&self, job: &JobRun<'_>, verb: &str) -> String {
         // The directory of another service would win over the name.
         let is_shadowed = |name: &&String| {
-            let writers = job.session.status().map(|it| it.writers.as_slice()).unwrap_or_default();
+            let writers = job.session.status().map_or_default(|it| it.writers.as_slice());
             writers.iter().any(|it| it.is_service && it.directory == **name)
                 && self.directory.as_bytes() != name.as_bytes()
         };

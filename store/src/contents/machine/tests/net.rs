@@ -267,7 +267,7 @@ impl Net {
         self.runs += 1;
         let old = self.nodes.remove(&id);
         let (files, staging, history) =
-            old.map(|old| (old.files, old.staging, old.history)).unwrap_or_default();
+            old.map_or_default(|old| (old.files, old.staging, old.history));
         let found: Vec<_> = staging.iter().map(|(content, (size, _))| (*content, *size)).collect();
         let node = Node {
             machine: Machine::new(id, Incarnation::new(self.runs), &found),

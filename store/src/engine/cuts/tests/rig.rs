@@ -197,7 +197,7 @@ impl Rig {
             self.step(CutEvent::ServicesChanged);
         }
         if let Some(entry) = self.cuts.sending.next_entry(&self.host.quorum()) {
-            let bytes = postcard::to_allocvec(&entry.ops).unwrap();
+            let bytes = postcard::to_vec(&entry.ops).unwrap();
             assert!(postcard::from_bytes::<Vec<Op>>(&bytes).is_ok(), "no node could decode it");
             let outcomes = self.host.world.outcomes(1, entry.ops.clone());
             let Op::Cut(part) = &entry.ops[0] else { panic!("{entry:?}") };

@@ -216,7 +216,7 @@ impl Engine {
         // Until the search is over, it is unknown which files are wrong, so every path waits.
         if backlog.has_untried() {
             let halt = self.gates().check(Activity::Place).err();
-            let cause = halt.map(|halt| format!(", because {}", halt.cause())).unwrap_or_default();
+            let cause = halt.map_or_default(|halt| format!(", because {}", halt.cause()));
             return Ok(Some(format!(
                 "{node} has not corrected the owners of its files yet{cause}"
             )));

@@ -50,8 +50,7 @@ impl Owners {
         row: Option<&Placed>,
     ) {
         let Some(census) = &mut self.census else { return };
-        let [before, now] =
-            [former, row].map(|row| row.map(|row| census.uses(row)).unwrap_or_default());
+        let [before, now] = [former, row].map(|row| row.map_or_default(|row| census.uses(row)));
         for used in now.iter().filter(|used| !before.contains(used)) {
             if census.add(used.clone()) {
                 self.verdicts.request_lookup(used.clone());
@@ -68,7 +67,7 @@ impl Owners {
     }
 
     pub(super) fn uses(&self, row: &Placed) -> Vec<AccountUse> {
-        self.census.as_ref().map(|census| census.uses(row)).unwrap_or_default()
+        self.census.as_ref().map_or_default(|census| census.uses(row))
     }
 }
 

@@ -114,7 +114,7 @@ impl Engine {
 
     fn refuse_state(&mut self, error: &ImportError) -> Result<(), Fatal> {
         let receiver = self.lifecycle.catchup.receiver.as_ref();
-        let from = receiver.map(|receiver| receiver.from).unwrap_or_default();
+        let from = receiver.map_or_default(|receiver| receiver.from);
         log::error!("event=state_refused from={from} error=\"{error}\"");
         self.restart_transfer(Some(format!("the state sent by host {from} was rejected: {error}")))
     }

@@ -109,7 +109,7 @@ impl Engine {
     /// Notes a loss at a start; durable with its checkpoint.
     pub(in crate::engine) fn note_pin_loss(&mut self, lost: Lost) -> Result<(), Fatal> {
         let note = PinLoss { lost, since: wall_time(&self.disk.folder) };
-        self.set_meta(LOSS_ROW, &postcard::to_allocvec(&note).map_err(|_| Fatal::Encode)?)
+        self.set_meta(LOSS_ROW, &postcard::to_vec(&note).map_err(|_| Fatal::Encode)?)
     }
 
     /// Takes up the search that this start or a former one has noted.

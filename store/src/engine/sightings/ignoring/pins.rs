@@ -140,7 +140,7 @@ impl Pin {
         if edit.at <= self.since {
             return false;
         }
-        let former = self.file.split().map(|(directory, _)| directory).unwrap_or_default();
+        let former = self.file.split().map_or_default(|(directory, _)| directory);
         // The ignore file may have been renamed with a directory above both, so one that is above the pinned file now
         // may be the same. That cannot be so at the top of the folder, which is never renamed. A pin does not know the
         // identity of its ignore file, so another one above passes too. But its edit releases the file only if it

@@ -144,7 +144,7 @@ impl Engine {
             self.drop_meta(&text_row(*content))?;
         }
         self.sightings.ignoring.text_rows = text_rows;
-        let bytes = postcard::to_allocvec(&stored).map_err(|_| Fatal::Encode)?;
+        let bytes = postcard::to_vec(&stored).map_err(|_| Fatal::Encode)?;
         // This only makes the next tick commit the index, also if no entry was applied. It causes no checkpoint.
         self.lifecycle.index_changed = true;
         self.set_meta(IGNORE_ROW, &bytes)
