@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::join_tokens::{MirrorTerms, TokenReport};
 use pickbox_admin::mirrors::path_words;
@@ -189,8 +190,21 @@ fn create(
     form: Output,
 ) -> Result<Exit, CliError> {
     let line = arguments.line(terms.as_ref())?;
-    let token = arguments
-        .deliver(form, || Ok(Zeroizing::new(ask::ask_ok(session.target(), &line)? + "\n")))?;
+    let make = || {
+        match ask::ask_ok(session.target(), &line) {
+        Ok(token) => Ok(Zeroizing::new(token + "\n")),
+        // A daemon up to 0.6.0 answers with a usage that lacks the word.
+        Err(CliError::Refused { code: Code::BadRequest, text }) if arguments.witness && text.starts_with("usage: TOKEN CREATE [for") => {
+            Err(CliError::Cluster(
+                "The daemon is too old for a witness. Upgrade and restart it on all hosts, then run `pickbox \
+                 finish-upgrade`."
+                    .to_owned(),
+            ))
+        }
+        Err(error) => Err(error),
+    }
+    };
+    let token = arguments.deliver(form, make)?;
     if let Some(terms) = terms {
         say(format_args!(
             "pickbox: the token admits {terms}. On each host, run `pickbox setup DIR --token-file FILE`, or `pickbox mirror` without systemd."

@@ -9,12 +9,23 @@ use pickbox_client::ask;
 /// The shortest `--ttl` with which a lock outlasts the failure of the other server. Its renewal then waits for 1 s or
 /// for an election, and its holder can count on three quarters of its time.
 const TTL_MIN: Duration = Duration::from_secs(3);
+/// The request for the members that waits for no other host.
+const MEMBERS: &str = "LOCAL MEMBERS json";
 
 /// The name of the witness, if the node knows one. This waits for no other host. A daemon that does not understand the
 /// request is too old to have a witness.
 pub(crate) fn witness_name(target: &Target) -> Option<String> {
-    let answer = ask::ask(target, "LOCAL MEMBERS json").ok()?;
-    let members: Vec<MemberReport> = ask::parse(&answer).ok()?;
+    witness_in(&ask::ask(target, MEMBERS).ok()?)
+}
+
+/// Whether the node knows a witness; `None` if it does not say so in time.
+pub(crate) fn has_witness_within(target: &Target, patience: Duration) -> Option<bool> {
+    let answer = ask::ask_within(target, MEMBERS, patience).ok()?;
+    Some(witness_in(&answer).is_some())
+}
+
+fn witness_in(answer: &str) -> Option<String> {
+    let members: Vec<MemberReport> = ask::parse(answer).ok()?;
     members.into_iter().find(MemberReport::is_witness).map(|witness| witness.node_id)
 }
 
