@@ -59,6 +59,39 @@ impl File {
         Ok(())
     }
 
+    /// Gives each span that has data all its space, as if the file had been written with [`Holes::Spans`].
+    ///
+    /// # Errors
+    /// `NOSPC`, or an error of the disk.
+    pub fn allocate_spans(&self) -> Result<(), Errno> {
+        let Ok((size, allocated)) = self.handle.size_and_allocation() else { return Ok(()) };
+        // Most files have no holes, and on Btrfs each reservation waits for the disk.
+        if allocated >= size {
+            return Ok(());
+        }
+        let mut next = self.next_span_with_data(0)?;
+        while let Some(start) = next {
+            let mut end = start;
+            while next == Some(end) {
+                end += SPAN_BYTES;
+                next = self.next_span_with_data(end)?;
+            }
+            match self.reserve_ahead(start, end.min(size) - start) {
+                Err(Errno::OPNOTSUPP) => return Ok(()),
+                other => other?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The start of the first span that has data at `offset` or after it.
+    fn next_span_with_data(&self, offset: u64) -> Result<Option<u64>, Errno> {
+        match self.handle.next_data(offset) {
+            Err(Errno::NXIO) => Ok(None),
+            data => data.map(|data| Some(data - data % SPAN_BYTES)),
+        }
+    }
+
     /// Turns a range into zeros by making a hole. False if the zeros have to be written instead.
     fn make_hole(&self, zeros: &Range<u64>, holes: Holes) -> bool {
         let hole = match holes {
@@ -171,6 +204,7 @@ mod tests {
             piece_length in 3_000..300_000_usize,
             is_backwards: bool,
             is_reserved: bool,
+            is_allocated_later: bool,
         ) {
             let mut content = vec![0; SIZE];
             for place in &places {
@@ -187,7 +221,11 @@ mod tests {
             }
             for (number, piece) in pieces {
                 let offset = (number * piece_length).try_into().unwrap();
-                file.write_sparse_at(piece, offset, Holes::Spans).unwrap();
+                let holes = if is_allocated_later { Holes::Pages } else { Holes::Spans };
+                file.write_sparse_at(piece, offset, holes).unwrap();
+            }
+            if is_allocated_later {
+                file.allocate_spans().unwrap();
             }
             let path = home.path().join("table");
             prop_assert!(fs::read(&path).unwrap() == content);
@@ -204,7 +242,8 @@ mod tests {
             }
             prop_assert_eq!(allocated(), before);
             // The last page is rounded up, and the file system may need a page for its list of extents.
-            prop_assert!(before <= data_bytes + 2 * PAGE_BYTES, "{before} bytes for {data_bytes}");
+            // Pieces that end inside a page leave it allocated, so only the whole spans of zeros are sure to be holes.
+            prop_assert!(is_allocated_later || before <= data_bytes + 2 * PAGE_BYTES, "{before} bytes for {data_bytes}");
         }
     }
 }

@@ -8,13 +8,14 @@
 //! A large content is fetched by the content worker, which leaves it in staging under its *whole name*, made of its
 //! hash.
 
-use pickbox_fs::{Dir, FolderError, NewFile, Properties};
+use pickbox_fs::{Dir, FolderError, Holes, NewFile, Properties};
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::record::{Body, FileId, Record};
 use pickbox_types::stat::{Kind, Stat};
 use pickbox_types::xattr::Xattrs;
+use pickbox_types::zones::Zone;
 use rustix::io::Errno;
 
 use crate::contents::{ContentCommand, FetchForm};
@@ -377,8 +378,11 @@ impl Engine {
         // The size is checked because a power outage may have left a staged file empty.
         if self.look_in_staging(content).is_surely(|stat| stat.size == size) {
             let synced = self.sync_old_version(&whole, record, size).map_err(WaitReason::Blocked);
-            match synced.and_then(|()| self.take_staged(&whole, name, properties, xattrs, content))
-            {
+            // If the index cannot tell, the larger holes only cost space.
+            let is_of_service = self.zone_of_file(id).ok().is_none_or(Zone::is_service);
+            let holes =
+                if is_of_service && size > INLINE_BYTES_MAX { Holes::Spans } else { Holes::Pages };
+            match synced.and_then(|()| self.take_staged(name, properties, xattrs, content, holes)) {
                 // RACE: the content worker removed it in between, for example because an offer was settled: it is
                 // fetched from another node, and nothing is blocked.
                 Err(WaitReason::Blocked(FolderError::Absent(_))) => {}
@@ -439,13 +443,14 @@ impl Engine {
 
     fn take_staged(
         &self,
-        whole: &Name,
         name: Name,
         properties: Properties,
         xattrs: &Xattrs,
         content: ContentId,
+        holes: Holes,
     ) -> Result<Staged, WaitReason> {
-        let made = take_whole(&self.disk.staging, whole, &name, properties, xattrs);
+        let made =
+            take_whole(&self.disk.staging, &whole_name(content), &name, properties, xattrs, holes);
         made.map(|stat| Staged { taken: Some(content), ..Staged::new(name, stat) })
             .map_err(WaitReason::Blocked)
     }
@@ -521,6 +526,7 @@ fn take_whole(
     name: &Name,
     properties: Properties,
     xattrs: &Xattrs,
+    holes: Holes,
 ) -> Result<Stat, FolderError> {
     staging.rename_no_replace(whole, staging, name).or_else(|error| match error {
         FolderError::Exists(_) => {
@@ -534,6 +540,14 @@ fn take_whole(
     // An earlier attempt to place these bytes may have failed, or was killed. It may have left the owner and attributes
     // of another version or another file, which must not stay.
     staging.reset_file(name, &file)?;
+    // A content is staged without regard to its file if it comes from the history, a restore or a client. With a hole
+    // inside one of its pages, a database would be torn by a full disk. This comes before the time is set, which it changes.
+    if holes == Holes::Spans {
+        staging.open_ours(name)?.allocate_spans().map_err(|errno| match errno {
+            Errno::NOSPC | Errno::DQUOT => FolderError::NoSpace(staging.path().clone()),
+            errno => FolderError::Other { path: staging.path().clone(), errno },
+        })?;
+    }
     staging.finish_file(name, &file, properties, xattrs)
 }
 
@@ -573,7 +587,7 @@ mod tests {
         let staging = fs.folder("staging").unwrap();
         let [whole, name] = ["c.whole", "placed"].map(|name| Name::new(name).unwrap());
         let wanted = Properties { mode: 0o640, ..Properties::OURS };
-        take_whole(staging.root(), &whole, &name, wanted, Xattrs::NONE).unwrap();
+        take_whole(staging.root(), &whole, &name, wanted, Xattrs::NONE, Holes::Pages).unwrap();
         assert_eq!(fs.stat("staging/placed").unwrap().mode, 0o640);
     }
 
@@ -602,7 +616,8 @@ mod tests {
         let staging = fs.folder("staging").unwrap();
         let [whole, name] = ["c.whole", "placed"].map(|name| Name::new(name).unwrap());
         let stat =
-            take_whole(staging.root(), &whole, &name, Properties::OURS, Xattrs::NONE).unwrap();
+            take_whole(staging.root(), &whole, &name, Properties::OURS, Xattrs::NONE, Holes::Pages)
+                .unwrap();
         assert_eq!(stat.ids(), new.ids());
         assert!(staging.root().user_attributes(&name, &stat).unwrap().0.kept.xattrs.is_empty());
     }

@@ -200,7 +200,7 @@ impl Engine {
     }
 
     /// The zone of a file of the log. One that was moved into or out of a service counts as the service's.
-    pub(super) fn zone_of_file(&self, id: FileId) -> Result<Zone, Fatal> {
+    pub(in crate::engine) fn zone_of_file(&self, id: FileId) -> Result<Zone, Fatal> {
         if self.order.services.zones.is_empty() {
             return Ok(Zone::Folder);
         }

@@ -30,6 +30,7 @@ mod fleet;
 mod fsck;
 mod git;
 mod held_deletions;
+mod holes;
 mod hooks;
 mod ignored_files_stay;
 mod ignoring;
