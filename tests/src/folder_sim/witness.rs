@@ -243,8 +243,10 @@ impl World {
         }
         if self.log.members().has_majority(|id| present.contains(&id)) {
             absent.clear();
-        } else {
-            self.witness.unshared = self.log.len();
+        } else if let Some(leader) = self.witness.leader {
+            // A leader that was killed as it learned of its election has not stored its first entry, nor sent it.
+            let stored = self.witness.stored_by(self.hosts[leader.at].id);
+            self.witness.unshared = self.witness.unshared.max(stored);
         }
         if !absent.is_empty() && self.witness.left_out.is_empty() {
             self.report.tally.note(LEFT_OUT);

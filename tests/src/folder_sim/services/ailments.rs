@@ -108,7 +108,8 @@ impl Site<'_> {
     }
 
     fn maintenance(&self) -> Option<Maintenance> {
-        self.world.log.state().services().listed().first()?.maintenance
+        let listed = self.world.log.state().services().listed();
+        listed.into_iter().find(|it| it.record.directory == directory())?.maintenance
     }
 
     fn started(&self) -> Option<Time> {
