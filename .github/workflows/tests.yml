@@ -17,7 +17,7 @@ jobs:
         with:
           # The upgrade test builds the former version from the history.
           fetch-depth: 0
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
         with:
           node-version: 26
       # Some tests run programs as other users, who must get to them.
