@@ -7,7 +7,7 @@ use pickbox_base::text::output::{show, table};
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{Access, Session, SharedFlags, service_or_path};
-use pickbox_types::name::Name;
+use pickbox_types::name::{Name, escape_text};
 
 use crate::shared::file_requests::show_json;
 use crate::shared::history::look::list_at;
@@ -73,7 +73,7 @@ fn long(entries: &[&NamedEntry]) -> String {
             _ => String::new(),
         };
         let size = size.map_or("-".to_owned(), |size| size.to_string());
-        let shown = mark.escape_debug();
+        let shown = escape_text(&mark);
         vec![
             mode.clone(),
             version.to_string(),

@@ -8,7 +8,7 @@ use pickbox_base::text::output::show;
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{Access, Session, SharedFlags, mounted_file};
-use pickbox_types::name::RelPath;
+use pickbox_types::name::{RelPath, escape_text};
 
 use crate::shared::file_requests::show_json;
 use crate::shared::history::look::stat_at;
@@ -63,7 +63,7 @@ fn show_stat(
         return Err(CliError::Refused { code: Code::NotFound, text });
     };
     let EntryReport { version, kind, size, sha256, target, mode, mtime, node_id } = entry;
-    let target = target.map(|target| target.escape_debug().to_string());
+    let target = target.as_deref().map(escape_text);
     let lines = [
         ("kind", Some(kind)),
         ("version", Some(version.to_string())),

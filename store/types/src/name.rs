@@ -5,6 +5,7 @@ use std::fmt::{self, Display as _};
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory as _};
 
 use crate::advice;
 use crate::short_bytes::ShortBytes;
@@ -47,6 +48,33 @@ impl fmt::Display for NameError {
 
 impl std::error::Error for NameError {}
 
+/// Whether a character outside ASCII is safe to print: a letter, combining mark, number, punctuation mark or symbol.
+/// Controls, marks of direction, unusual spaces and unassigned characters are not.
+///
+/// `str::escape_debug` cannot decide this, because it also escapes combining marks. Thai and Hindi are written
+/// with them, and so are the accents of names that come from macOS.
+fn is_printable_beyond_ascii(char: char) -> bool {
+    !char.is_ascii()
+        && !matches!(
+            char.general_category_group(),
+            GeneralCategoryGroup::Other | GeneralCategoryGroup::Separator
+        )
+}
+
+/// Escapes text for a terminal as Rust does in a string literal, but leaves combining marks as they are.
+#[must_use]
+pub fn escape_text(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for char in text.chars() {
+        if is_printable_beyond_ascii(char) {
+            escaped.push(char);
+        } else {
+            escaped.extend(char.escape_debug());
+        }
+    }
+    escaped
+}
+
 /// Writes text as it is. Control characters, other characters that a terminal or log could misread,
 /// and invalid UTF-8 become `\xNN`. So does a backtick that would make the name look like [advice].
 fn write_shown(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -58,10 +86,11 @@ fn write_shown(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
             }
             let mut buffer = [0; 4];
             let text = char.encode_utf8(&mut buffer);
-            // `escape_debug` escapes a combining mark only at the start, hence the `a`. It always
-            // escapes controls and marks of direction.
-            let is_text = !char.is_ascii() && format!("a{text}").escape_debug().eq(['a', char]);
-            if is_text { f.write_str(text)? } else { text.as_bytes().escape_ascii().fmt(f)? }
+            if is_printable_beyond_ascii(char) {
+                f.write_str(text)?;
+            } else {
+                text.as_bytes().escape_ascii().fmt(f)?;
+            }
         }
         chunk.invalid().escape_ascii().fmt(f)?;
     }
@@ -368,12 +397,19 @@ mod tests {
     #[test]
     fn text_is_shown_as_text_and_nothing_else_is() {
         let shown = |text: &[u8]| Name::new(text).unwrap().to_string();
-        for text in ["größe.txt", "re\u{301}sume\u{301}", "日本 語", "a'b"] {
+        for text in ["größe.txt", "re\u{301}sume\u{301}", "日本 語", "हिन्दी", "ที่นี่", "a'b"]
+        {
             let wanted = text.replace('\'', "\\'");
             assert_eq!(shown(text.as_bytes()), wanted);
         }
         assert_eq!(shown(b"caf\xe9\n"), "caf\\xe9\\n");
         assert_eq!(shown("a\u{202e}b\u{9b}".as_bytes()), "a\\xe2\\x80\\xaeb\\xc2\\x9b");
+    }
+
+    #[test]
+    fn escaped_text_keeps_its_combining_marks() {
+        assert_eq!(escape_text("re\u{301}sume\u{301} ที่นี่"), "re\u{301}sume\u{301} ที่นี่");
+        assert_eq!(escape_text("a\n\u{1b}\u{202e}\u{a0}'"), r"a\n\u{1b}\u{202e}\u{a0}\'");
     }
 
     #[test]
