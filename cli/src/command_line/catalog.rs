@@ -3,7 +3,7 @@
 use crate::command_line::description::Command;
 
 /// The commands that `pickbox --help` begins with. The first sentence of each must fit on its line.
-pub(super) const EVERYDAY: [&str; 20] = [
+pub(crate) const EVERYDAY: [&str; 20] = [
     "setup",
     "status",
     "sync",
@@ -27,7 +27,7 @@ pub(super) const EVERYDAY: [&str; 20] = [
 ];
 
 /// The other commands, of which `pickbox --help` has only the names.
-pub(super) const GROUPS: [(&str, &[&str]); 10] = [
+pub(crate) const GROUPS: [(&str, &[&str]); 10] = [
     ("Progress", &["top", "why", "transfers", "watch", "flush", "wait"]),
     ("History", &["cat", "find-content", "forget"]),
     ("Files", &["ls", "stat", "get", "put", "mkdir", "mv", "rm", "txn", "rule"]),

@@ -1,6 +1,8 @@
 //! `pickbox manual`: the manual pages. Commands, flags and settings come from the table that parses them. The
 //! rest is in the pages beside this file.
 
+mod markdown;
+
 use std::fmt::Write;
 
 use argh::{ArgsInfo, FromArgValue, FromArgs};
@@ -16,7 +18,7 @@ use crate::command_line::{catalog, help};
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "manual")]
 pub(crate) struct ManualArguments {
-    /// pickbox.1, pickbox.toml.5 or pickboxd.8
+    /// pickbox.1, pickbox.toml.5 or pickboxd.8; or commands.md for all commands in Markdown
     #[argh(positional)]
     page: ManualPage,
 }
@@ -26,6 +28,7 @@ enum ManualPage {
     Tool,
     Settings,
     Daemon,
+    Commands,
 }
 
 impl FromArgValue for ManualPage {
@@ -34,7 +37,8 @@ impl FromArgValue for ManualPage {
             "pickbox.1" => Ok(Self::Tool),
             "pickbox.toml.5" => Ok(Self::Settings),
             "pickboxd.8" => Ok(Self::Daemon),
-            _ => Err("expected pickbox.1, pickbox.toml.5 or pickboxd.8".to_owned()),
+            "commands.md" => Ok(Self::Commands),
+            _ => Err("expected pickbox.1, pickbox.toml.5, pickboxd.8 or commands.md".to_owned()),
         }
     }
 }
@@ -49,6 +53,7 @@ fn page(page: ManualPage, commands: &[Command]) -> String {
         ManualPage::Tool => (include_str!("manual/pickbox.1"), tool(commands)),
         ManualPage::Settings => (include_str!("manual/pickbox.toml.5"), settings()),
         ManualPage::Daemon => (include_str!("manual/pickboxd.8"), daemon(commands)),
+        ManualPage::Commands => return markdown::page(commands),
     };
     let status = commands.iter().filter(|command| command.path == "pickbox status");
     let shared: String = status.flat_map(|command| &command.flags).map(entry).collect();
