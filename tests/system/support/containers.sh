@@ -75,6 +75,16 @@ new_host() {
   echo "$1" >"$work/$1/etc/hostname"
 }
 
+# Like new_host, but quicker: /usr/lib and /usr/share have hard links to the base's files. dpkg replaces a file and never
+# changes it in place. A test that edits a file there needs new_host.
+new_linked_host() {
+  rm -rf "${work:?}/$1"
+  mkdir "$work/$1"
+  tar -C "$work/base" --numeric-owner --exclude=./usr/{lib,share} -c . | tar -C "$work/$1" --numeric-owner -x
+  cp -al "$work"/base/usr/{lib,share} "$work/$1/usr/"
+  echo "$1" >"$work/$1/etc/hostname"
+}
+
 # By default systemd-nspawn filters the calls of Landlock and fanotify, and the daemon would run without them.
 run_host() {
   local group

@@ -28,7 +28,6 @@ provision() {
 
 # A shop on nginx and PHP-FPM, its next release, and a service with an SQLite database: go_live HOST
 go_live() {
-  install -D -m 755 tests/system/support/notes.py "$work/$1/opt/notes/notes"
   on "$1" bash -es <<'END'
 cd /var/www/html
 rm index.nginx-debian.html
@@ -63,7 +62,15 @@ NGINX
 rm /etc/nginx/sites-enabled/default
 ln -s ../sites-available/shop /etc/nginx/sites-enabled/
 systemctl restart nginx
+END
+  install_notes "$1"
+  start_notes "$1"
+}
 
+# The program, the account and the unit of the service: install_notes HOST
+install_notes() {
+  install -D -m 755 tests/system/support/notes.py "$work/$1/opt/notes/notes"
+  on "$1" bash -es <<'END'
 useradd --system notes
 cat >/etc/systemd/system/notes.service <<'UNIT'
 [Service]
@@ -75,7 +82,11 @@ StateDirectory=notes
 [Install]
 WantedBy=multi-user.target
 UNIT
-systemctl enable -q --now notes
-curl -fsS -d 'order paper' localhost:8080 >/dev/null
 END
+}
+
+# Starts the service, and writes its first note: start_notes HOST
+start_notes() {
+  on "$1" systemctl enable -q --now notes
+  on "$1" curl -fsS -d 'order paper' localhost:8080 >/dev/null
 }
