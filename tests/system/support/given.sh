@@ -29,7 +29,7 @@ given_service() {
   for host in web1 web2 web3; do install_notes "$host"; done
   start_notes web1
   for host in web1 web2 web3; do
-    on "$host" pickbox service add notes --data /var/lib/notes >/dev/null
+    on "$host" pickbox service add notes --data /var/lib/notes --folder /srv/shared >/dev/null
   done
   on web1 pickbox sync --timeout 90s >/dev/null
 }
