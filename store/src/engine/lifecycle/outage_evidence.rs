@@ -114,9 +114,19 @@ impl Engine {
                 .is_some_and(|now| now.made() <= over && now.attributes.mtime == mtime)
             || versions.iter().any(|old| old.made <= over && old.attributes.mtime == mtime)
             || self.is_former_occupant(seen)?;
+        // A version that was replaced up to the last checkpoint cannot come back: its successor is synced. A file with
+        // its bytes is a user's copy.
+        let has_former_bytes = self.lifecycle.outage_span.is_some_and(|span| {
+            versions.iter().any(|old| {
+                Some(&old.body) == seen.body.as_ref()
+                    && old.made <= over
+                    && old.key.index > span.since
+            })
+        });
         // Empty files are a case of their own: an outage can leave a fresh save empty under its new time.
         let is_empty = matches!(seen.body, Some(Body::File { size: 0, .. }));
         Ok(match (is_empty, has_old_time) {
+            (false, false) if has_former_bytes => Difference::FormerContent(mtime),
             (false, false) => Difference::NewContent,
             (false, true) if self.has_other_metadata(row, seen)? => {
                 Difference::ContentAndMetadata(seen.stat.btime)

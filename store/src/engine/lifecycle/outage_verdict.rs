@@ -2,7 +2,7 @@
 //! log's version, and an edit is sent to all nodes.
 //!
 //! An outage only loses changes. It leaves an earlier state of a file, the file that had the name before, or a file
-//! that has the time of a version and not all of its bytes. It never gives a file a new modification time, nor a change
+//! that has the time of a save and not all of its bytes. It never makes up a modification time, nor gives a file a change
 //! time after the outage.
 //!
 //! The time of the outage is unknown, but the daemon writes its journal around each change of the folder. So changes
@@ -35,6 +35,9 @@ pub(super) struct OutageTimes {
 pub(super) enum Difference {
     /// A file or symlink has other bytes, and a modification time that no version of it had.
     NewContent,
+    /// A file has the bytes of a version that the log replaced after the last checkpoint, and this modification time,
+    /// which no version of it had.
+    FormerContent(Time),
     /// A file or symlink has other bytes, and the modification time of a version.
     ContentWithOldTime,
     /// A file or symlink has other bytes under the modification time of its base, and also another name, mode, owner or
@@ -77,6 +80,12 @@ impl OutageTimes {
         match difference {
             // An outage makes up no modification time, so a program wrote these bytes.
             Difference::NewContent => true,
+            // An overwrite in place may have kept its time and lost its bytes, which uncovers the last synced ones. No
+            // version has that time if the save was never sent, or a later one overtook it. As an edit, the file would
+            // replace a newer, committed version on all nodes. After a reboot, the time shows whether a user has put
+            // the former bytes back since. After a mere remount, only the daemon's last sign can show that.
+            Difference::FormerContent(mtime) if self.has_rebooted() => self.is_after_reboot(mtime),
+            Difference::FormerContent(_) => is_touched,
             // A save just before the outage may have kept its time and lost its bytes. As an edit, it would empty the
             // file on all nodes. So after a mere remount, a file that a user has emptied is filled again too, which
             // loses no content.
@@ -207,6 +216,9 @@ mod tests {
         };
         for (difference, changed, placement, is_edit) in [
             (NewContent, 50, Unknown, true),
+            (FormerContent(at(99)), 99, Survived, false),
+            (FormerContent(at(150)), 300, Survived, false),
+            (FormerContent(at(200)), 200, Unknown, true),
             (ContentWithOldTime, 100, Survived, false),
             (ContentWithOldTime, 300, Unknown, false),
             (ContentWithOldTime, 101, Survived, true),
@@ -227,6 +239,8 @@ mod tests {
         }
         let remounted = OutageTimes { boot: Some(at(10)), ..outage };
         assert!(!remounted.is_edit(Emptied(at(300)), at(300), Survived));
+        assert!(!remounted.is_edit(FormerContent(at(99)), at(99), Survived));
+        assert!(remounted.is_edit(FormerContent(at(300)), at(300), Survived));
         assert!(remounted.is_edit(ContentAndMetadata(at(300)), at(300), Survived));
     }
 }

@@ -81,6 +81,34 @@ fn what_users_wrote_among_it_is_sent_unless_it_was_ignored() {
     assert_eq!(fleet.hosts[1].read("site/key"), "mine");
 }
 
+/// Seed 20270108721: a save in place kept its time and lost its bytes, and no version has that time. Once a checkpoint
+/// has synced a later version, only a user can have brought the former bytes back.
+#[test]
+fn former_bytes_under_a_new_time_do_not_replace_an_unsynced_version() {
+    for (is_synced, wanted) in [(false, "newer"), (true, "older")] {
+        let mut fleet = Fleet::of(2, NEWEST);
+        fleet.raise(0);
+        share(&mut fleet, 1, "f", "older");
+        fleet.checkpoint(1);
+        share(&mut fleet, 1, "f", "between");
+        if is_synced {
+            fleet.checkpoint(1);
+        }
+        share(&mut fleet, 1, "f", "newer");
+        cut_power(&mut fleet, 1);
+        let host = &fleet.hosts[1];
+        host.write("f", "older");
+        let unknown_time = std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_000_000);
+        fs::File::open(host.path("f")).unwrap().set_modified(unknown_time).unwrap();
+        shift_journals(host, 60);
+        fleet.start(1);
+        fleet.converge();
+        fleet.assert_same();
+        assert_eq!(fleet.hosts[0].read("f"), wanted);
+        assert_eq!(fleet.hosts[0].tree().len(), 1);
+    }
+}
+
 #[test]
 fn nothing_is_placed_or_proposed_before_the_scan_has_ended() {
     let mut fleet = cut_in_a_deployment();
