@@ -6,7 +6,7 @@
 //! ...
 //! ```
 //!
-//! `docs/reference/protocol.md` has all requests and answers. Three ideas shape the code:
+//! `docs/internals/protocol.md` has all requests and answers. Three ideas shape the code:
 //!
 //! - **The server knows the node by one trait.** It passes each [`Request`] to [`Node::submit`] with a
 //!   [`Ticket`], and the node gives its answer to the ticket, from any thread.

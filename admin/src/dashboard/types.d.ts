@@ -1,4 +1,4 @@
-// The JSON that the page reads; docs/reference/protocol.md describes the fields. Only the type checker uses this file.
+// The JSON that the page reads; docs/internals/protocol.md describes the fields. Only the type checker uses this file.
 
 type Rights = 'none' | 'read' | 'full';
 type Fields = Record<string, string | number | boolean | null | undefined>;

@@ -11,7 +11,7 @@
 //! any node that has the bytes; `"from":"b"` if it was at another path then.
 //!
 //! The steps `set`, `attributes`, `expect`, `time` and `job` are for `pickbox restore` and `pickbox undo`; see
-//! `docs/reference/protocol.md`.
+//! `docs/internals/protocol.md`.
 //!
 //! All of `if` is checked before the first step; `null` means that nothing is there. The content of a file is
 //! `text`, or `data` in base64, at most 1 MiB in all. `"mode":"640"` is for new files. `if` and `tokens` are

@@ -13,7 +13,7 @@ use crate::shared::local_files;
 
 /// Make several changes at once, all or none. The input is JSON. "do" lists the operations (put, delete, mkdir,
 /// rename), and "if" lists paths with the versions that they must have. Its paths always start at the top of the
-/// folder. See TXN in docs/reference/protocol.md.
+/// folder. See TXN in docs/internals/protocol.md.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "txn")]
 pub(crate) struct TransactArguments {

@@ -1,4 +1,4 @@
-//! Requests about the exact past and its snapshots. `docs/reference/protocol.md` describes them.
+//! Requests about the exact past and its snapshots. `docs/internals/protocol.md` describes them.
 //!
 //! | request | answer |
 //! |---|---|

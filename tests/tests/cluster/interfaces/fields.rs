@@ -15,7 +15,7 @@ use super::asking::Asked;
 const AS: &str = " | as: ";
 /// How often two answers are compared: what nodes say changes between them.
 const TRIES: usize = 10;
-/// Fields that map names to values: the names are no promise (docs/reference/protocol.md).
+/// Fields that map names to values: the names are no promise (docs/internals/protocol.md).
 const MAPS: [&str; 7] = [
     "counters",
     "histograms",

@@ -1,4 +1,4 @@
-//! Access for programs: `docs/reference/protocol.md`.
+//! Access for programs: `docs/internals/protocol.md`.
 
 mod admin;
 mod file_api;
