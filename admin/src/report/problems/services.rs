@@ -241,8 +241,8 @@ fn alone_text(report: &StatusReport, status: &WriterStatus) -> Option<String> {
     let WriterStatus { directory, writer, is_running, standbys, .. } = status;
     (*is_running && standbys.is_empty()).then(|| {
         format!(
-            "the service in {directory} {}, but no other host could take it over: run `pickbox service add` or \
-             `pickbox own` on another host, or read its messages there",
+            "the service in {directory} {}, but no other host could take it over: if the host of a standby is \
+             down, start it. Otherwise run `pickbox service add` or `pickbox own` on another host, or read its messages there",
             place_words(report, writer)
         )
     })

@@ -305,7 +305,7 @@ impl Addition {
                  or copy the data that you want to {data}.",
                 former.display()
             )),
-            (false, false) => warnings.push(format!("{data} is empty, so {name} starts without data. Data on hosts that you add later is not used.")),
+            (false, false) => warnings.push(format!("{data} is empty, so {name} starts with nothing in it. Data on hosts that you add later is not used.")),
             (true, true) => warnings.push(format!("{} has earlier data, which is not used. Delete it when you no longer need it.", former.display())),
             (true, false) => {}
         }
