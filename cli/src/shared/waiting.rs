@@ -105,8 +105,16 @@ pub(crate) fn wait_with_progress(
 /// Lets the cluster take this host's latest changes before a command works on the committed state. Changes that cannot be
 /// committed soon do not stop the command: it warns, and `without` says what that means.
 pub(crate) fn flush_first(session: &Session, without: &str) -> Result<(), CliError> {
-    let target = session.target();
-    match flush_with_progress(target, &RelPath::root(), Duration::from_secs(TIMEOUT_SECONDS)) {
+    flush_path_first(session, &RelPath::root(), without)
+}
+
+/// Does what [`flush_first`] does, but only for the changes at and below a path.
+pub(crate) fn flush_path_first(
+    session: &Session,
+    below: &RelPath,
+    without: &str,
+) -> Result<(), CliError> {
+    match flush_with_progress(session.target(), below, Duration::from_secs(TIMEOUT_SECONDS)) {
         Err(CliError::Refused { code: Code::Partial | Code::TimedOut, text }) => {
             say(format_args!("pickbox: warning: {without}: {}", harmless(&text)));
             Ok(())

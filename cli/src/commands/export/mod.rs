@@ -36,6 +36,7 @@ use self::lost::LostCopy;
 use self::sink::TreeSink;
 use crate::shared::history::view::PastView;
 use crate::shared::revert::services::cuts::CutServices;
+use crate::shared::waiting::flush_path_first;
 
 /// The archive is written in pieces of this size, which is that of a pipe.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -223,6 +224,9 @@ fn whole_moment(
     else {
         return Ok(at.clone());
     };
+    if freshness == Freshness::Fresh && at.0 == At::Now {
+        take_fresh_cuts(session, &services, &path);
+    }
     // A user who may only read is refused, and relies on the copies of the busy files.
     if freshness == Freshness::Fresh
         && services.are_changing(&path)
@@ -233,6 +237,17 @@ fn whole_moment(
         return Ok(AtArgument(At::Index(index)));
     }
     services.meant(&mut node, &path, &at.0, freshness).map(AtArgument)
+}
+
+/// Has this host cut the services that it runs. The last cut can be seconds old, and a backup of it would lack writes that
+/// the service acknowledged before the command began.
+fn take_fresh_cuts(session: &Session, services: &CutServices, path: &RelPath) {
+    let Ok(status) = session.status() else { return };
+    for directory in services.written_on(&status.node_id, path) {
+        let without = format!("the export lacks the latest writes in {}", session.name(directory));
+        // The last cut is whole too, so no error here may cost the backup. A user who may only read is refused a flush.
+        let _ = flush_path_first(session, directory, &without);
+    }
 }
 
 /// A copy whose top keeps its last name, as it was written.

@@ -18,12 +18,17 @@ pub(crate) fn serve(cluster: &Cluster, node: usize) -> Child {
     own(cluster, node, "--ttl 60 --max-pause 10s", service)
 }
 
-/// Has the service run a script, and flushes its writer.
-pub(crate) fn work(cluster: &Cluster, writer: usize, script: &str) {
+/// Has the service run a script.
+fn run_job(cluster: &Cluster, script: &str) {
     let [draft, job] = ["draft", "job"].map(|name| cluster.root().join(name));
     fs::write(&draft, script).unwrap();
     fs::rename(draft, &job).unwrap();
     cluster.await_that(script, |_| !job.exists());
+}
+
+/// Has the service run a script, and flushes its writer.
+pub(crate) fn work(cluster: &Cluster, writer: usize, script: &str) {
+    run_job(cluster, script);
     cluster.assert_prints(writer, &["flush", "--timeout", "120s"], 0, &[]);
 }
 
@@ -93,6 +98,22 @@ fn routine_changes_pin_nothing_and_any_node_approves_the_others() {
     cluster.assert_prints(2, &["service", "list"], 0, &["cuts of app: on; median pause"]);
     cluster.assert_prints(2, &["approve", &pins(&cluster, 2)[0]], 0, &["no longer pinned"]);
     cluster.assert_prints(0, &["snapshot", "list"], 0, &["no snapshots"]);
+    stop(owner);
+}
+
+/// Each write follows a cut closely, so the next regular cut comes only after the export has begun.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn an_export_on_the_writer_has_all_that_the_service_wrote_before() {
+    let cluster = Cluster::start_with(3, &[]);
+    let owner = serve(&cluster, 0);
+    for round in 1..=3 {
+        work(&cluster, 0, "echo earlier >rows");
+        run_job(&cluster, &format!("echo {round} >rows"));
+        let backup = cluster.root().join(format!("backup-{round}"));
+        cluster.assert_prints(0, &["export", ".", "--to", backup.to_str().unwrap()], 0, &[]);
+        assert_eq!(fs::read_to_string(backup.join("app/rows")).unwrap(), format!("{round}\n"));
+    }
     stop(owner);
 }
 

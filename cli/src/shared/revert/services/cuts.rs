@@ -46,6 +46,16 @@ impl CutServices {
         records.any(|it| it.cut_turn().is_some() && it.directory.overlaps(path))
     }
 
+    /// The directories at, above or below a path whose cuts are taken on this node.
+    pub(crate) fn written_on(&self, node: &str, path: &RelPath) -> Vec<&RelPath> {
+        let records = self.0.iter().map(|it| &it.record);
+        records
+            .filter(|it| it.cut_turn().is_some_and(|turn| turn.node == node))
+            .map(|it| &it.directory)
+            .filter(|directory| directory.overlaps(path))
+            .collect()
+    }
+
     /// For a time and such a directory: finds the nearest earlier cut of which it can be read whole, and says which that
     /// is. In all other cases the moment stays.
     pub(crate) fn meant(
