@@ -1,4 +1,4 @@
-# The hosts from which the examples of the reference start, for tests/system/manual: see "The examples" in docs/README.md.
+# The hosts from which the examples of the reference start, for tests/system/manual: see "Reference" in docs/README.md.
 # shellcheck shell=bash
 
 # web1, web2 and web3 replicate /srv/shared with its owners. It has a small site.
@@ -22,12 +22,18 @@ has_three_voters() {
   on web1 pickbox status >/dev/null && [[ $(on web1 pickbox member list | grep -c ' voter') == 3 ]]
 }
 
-# The same cluster with the guide's service `notes`. It runs on web1, and the other two stand by.
-given_service() {
+# The same cluster with the guide's program `notes` on each host. It runs as a plain unit on web1.
+given_program() {
   local host
   given_cluster
   for host in web1 web2 web3; do install_notes "$host"; done
   start_notes web1
+}
+
+# The same, but `notes` is a service for which web2 and web3 stand by.
+given_service() {
+  local host
+  given_program
   for host in web1 web2 web3; do
     on "$host" pickbox service add notes --data /var/lib/notes --folder /srv/shared >/dev/null
   done

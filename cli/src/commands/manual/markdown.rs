@@ -23,7 +23,7 @@ and [the glossary](glossary.md) explains the terms. The flags of `pickboxd` are 
 ";
 
 /// The page of the reference that explains a task, with the commands that do it.
-const PAGES: [(&str, &str, &[&str]); 18] = [
+const PAGES: [(&str, &str, &[&str]); 20] = [
     ("Installing", "installing.md", &["setup", "doctor", "completions", "manual"]),
     ("Problems", "problems.md", &["status", "top", "why"]),
     ("Running a cluster", "operations.md", &["sync", "flush", "wait", "pause", "resume"]),
@@ -41,6 +41,12 @@ const PAGES: [(&str, &str, &[&str]); 18] = [
     ("Hosts", "hosts.md", &["token", "member"]),
     ("Saved setups", "saved-setup.md", &["host"]),
     ("Large files", "large-files.md", &["transfers", "scrub", "fsck"]),
+    (
+        "Scripts and programs",
+        "protocol.md",
+        &["ls", "stat", "get", "put", "mkdir", "mv", "rm", "txn", "watch"],
+    ),
+    ("Renamed accounts", "settings.md#renamed-accounts", &["rename-account"]),
     ("Rules", "rules.md", &["rule"]),
     ("Mirrors", "mirrors.md", &["mirror", "mirrors"]),
     ("The witness", "witness.md", &["witness"]),
