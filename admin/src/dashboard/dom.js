@@ -35,8 +35,14 @@ export const draw = (tag, attributes, ...children) =>
  */
 export function refill(element, ...children) {
   const [old, wanted] = [element, make('div', {}, ...children)].map((parent) => [...parent.childNodes]);
-  if (old.length !== wanted.length) return fill(element, ...wanted);
-  old.forEach((node, at) => node.isEqualNode(wanted[at]) || node.replaceWith(wanted[at]));
+  const focused = document.activeElement;
+  if (old.length === wanted.length) old.forEach((node, at) => node.isEqualNode(wanted[at]) || node.replaceWith(wanted[at]));
+  else fill(element, ...wanted);
+  // A button is replaced when another appears beside it. Without the focus, its user's next key would be lost.
+  if (focused && !focused.isConnected) {
+    const successor = [...element.querySelectorAll('*')].find((it) => it.isEqualNode(focused));
+    if (successor instanceof HTMLElement) successor.focus();
+  }
 }
 
 /** @param {string} label @param {() => unknown} onClick @param {Fields} attributes */

@@ -144,8 +144,15 @@ fn the_page_pauses_resolves_rejects_and_approves() {
         cluster.write(1, name, "<script>two</script>");
     }
     assert!(cluster.ask(0, "FLUSH").unwrap().contains("paused"));
+    // The button Pause goes and returns beside the one that has the focus.
+    let buttons = "[...document.querySelectorAll('button')]";
+    let has_pause = format!("{buttons}.some((it) => it.textContent === 'Pause')");
+    browser.await_that(&format!("!{has_pause}"));
+    let _ = browser.run(&format!("{buttons}.find((it) => it.textContent === 'Resume').focus()"));
     cluster.ask(1, "RESUME").unwrap();
     assert!(cluster.ask(1, "FLUSH").unwrap().starts_with("OK"));
+    browser.await_that(&has_pause);
+    assert_eq!(browser.run("return document.activeElement.textContent === 'Resume'"), true);
     press(&browser, "Resume");
     confirm(&browser, "Resume");
     assert_eq!(cluster.await_converged().len(), 6);
