@@ -30,7 +30,7 @@ mod tests {
             assert!(unknown.is_empty(), "{path} asks for {unknown:?}");
         }
         // A histogram is named there without what its samples end with.
-        let text = read("docs/reference/settings.md");
+        let text = read("docs/reference/settings.md") + &read("docs/internals/details/settings.md");
         let is_known = |name: &str| known.contains(name) || known.contains(&format!("{name}_sum"));
         let told = metrics(&text);
         assert!(told.len() > 5 && told.iter().all(|name| is_known(name)), "{told:?}");

@@ -6,6 +6,7 @@
 //! <!-- tried: PLACE          on one host or several; blocks of one place follow each other there
 //! command                    what has to be so first
 //! -->
+//! <!-- on: HOST... -->       by `tests/system/manual`
 //! <!-- not tried: WHY -->
 //! ```
 //!
@@ -17,41 +18,23 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
 
 use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Network, Shell, tool_program};
 use pickbox_tests::needs::lacks;
+use pickbox_tests::sources::{files, read};
 
-/// Pages with commands, from the top of the repository.
-const PAGES: [&str; 19] = [
-    "README.md",
-    "docs/reference/backups.md",
-    "docs/reference/conflicts.md",
-    "docs/reference/containers.md",
-    "docs/reference/history.md",
-    "docs/reference/hooks.md",
-    "docs/reference/installing.md",
-    "docs/reference/large-files.md",
-    "docs/reference/locks.md",
-    "docs/reference/mirrors.md",
-    "docs/reference/moving.md",
-    "docs/reference/operations.md",
-    "docs/reference/programs.md",
-    "docs/reference/protocol.md",
-    "docs/reference/rules.md",
-    "docs/reference/settings.md",
-    "docs/reference/tour.md",
-    "docs/reference/two-servers.md",
-    "docs/reference/upgrading.md",
-];
+/// The directories of the pages with commands, besides the README.
+const DIRECTORIES: [&str; 2] = ["docs/reference", "docs/internals/details"];
+/// The examples of this page are those of the help, which the module `examples` runs.
+const COMMANDS: &str = "docs/reference/commands.md";
 /// How often a daemon is asked whether it is ready, ten times a second.
 const READY_TRIES: u32 = 600;
 
 /// One block of commands.
 #[derive(Debug)]
 struct Block {
-    page: &'static str,
+    page: String,
     line: usize,
     fate: Fate,
     commands: Vec<String>,
@@ -59,12 +42,17 @@ struct Block {
 
 #[derive(Debug)]
 enum Fate {
-    Tried { place: String, first: Vec<String> },
+    Tried {
+        place: String,
+        first: Vec<String>,
+    },
+    /// `tests/system/manual` runs it.
+    OnHosts,
     NotTried,
 }
 
 /// The blocks of a page, in order.
-fn blocks(page: &'static str, text: &str) -> Vec<Block> {
+fn blocks(page: &str, text: &str) -> Vec<Block> {
     let mut blocks = Vec::new();
     let mut comment = None;
     let mut lines = text.lines().enumerate();
@@ -81,13 +69,12 @@ fn blocks(page: &'static str, text: &str) -> Vec<Block> {
             let at = format!("{page}:{}", number + 1);
             let fate = fate(&comment.take().unwrap_or_else(|| panic!("{at}: tried, or why not?")));
             let fate = fate.unwrap_or_else(|| panic!("{at}: neither tried nor not"));
-            blocks.push(Block { page, line: number + 1, fate, commands });
+            blocks.push(Block { page: page.to_owned(), line: number + 1, fate, commands });
         } else if line == "```console" {
             let shown = lines.by_ref().map(|(_, line)| line).take_while(|line| *line != "```");
             let commands = whole(shown.filter_map(|line| line.strip_prefix("$ ")));
-            if let Some(fate) = comment.take().as_deref().and_then(fate) {
-                blocks.push(Block { page, line: number + 1, fate, commands });
-            }
+            let fate = comment.take().as_deref().and_then(fate).unwrap_or(Fate::OnHosts);
+            blocks.push(Block { page: page.to_owned(), line: number + 1, fate, commands });
         } else if !line.is_empty() {
             comment = None;
         }
@@ -100,6 +87,9 @@ fn fate(comment: &[String]) -> Option<Fate> {
     let head = text(comment.first()?);
     if head.strip_prefix("not tried: ").is_some_and(|why| !why.is_empty()) {
         return Some(Fate::NotTried);
+    }
+    if head.starts_with("on: ") {
+        return Some(Fate::OnHosts);
     }
     let place = head.strip_prefix("tried: ")?.to_owned();
     let first = comment.iter().skip(1).map(text).filter(|line| !line.is_empty()).collect();
@@ -121,13 +111,10 @@ fn whole<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<String> {
     commands
 }
 
-fn top() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
-}
-
 fn all_blocks() -> Vec<Block> {
-    let read = |page| fs::read_to_string(top().join(page)).unwrap();
-    PAGES.into_iter().flat_map(|page| blocks(page, &read(page))).collect()
+    let mut pages = vec!["README.md".to_owned(), "docs/internals/protocol.md".to_owned()];
+    pages.extend(DIRECTORIES.into_iter().flat_map(files).filter(|page| page != COMMANDS));
+    pages.iter().flat_map(|page| blocks(page, &read(page))).collect()
 }
 
 /// Where the commands of one place run: hosts by the names that the page gives them.
@@ -206,7 +193,7 @@ fn flag<'a>(command: &'a str, name: &str) -> Option<&'a str> {
 #[ignore = "with the other tests of documents: make test-cluster"]
 fn every_command_is_tried_or_says_why_not() {
     let blocks = all_blocks();
-    let tried = blocks.iter().filter(|block| matches!(block.fate, Fate::Tried { .. })).count();
+    let tried = blocks.iter().filter(|block| !matches!(block.fate, Fate::NotTried)).count();
     assert!(tried * 2 > blocks.len(), "{tried} of {} blocks are tried", blocks.len());
 }
 
@@ -216,11 +203,11 @@ fn the_commands_in_the_documents_do_what_they_say() {
     if !are_wanted() || lacks(&["curl", "nc", "pgrep", "rsync"]) {
         return;
     }
-    let mut places: BTreeMap<(&str, String), Place> = BTreeMap::new();
+    let mut places: BTreeMap<(String, String), Place> = BTreeMap::new();
     let mut failed = Vec::new();
     for Block { page, line, fate, commands } in all_blocks() {
         let Fate::Tried { place, first } = fate else { continue };
-        let place = places.entry((page, place)).or_insert_with(Place::new);
+        let place = places.entry((page.clone(), place)).or_insert_with(Place::new);
         for command in first.iter().chain(&commands) {
             if let Err(why) = place.run(command) {
                 failed.push(format!("{page}:{line}: $ {command}\n{why}"));
