@@ -84,8 +84,13 @@ impl OutageTimes {
             // version has that time if the save was never sent, or a later one overtook it. As an edit, the file would
             // replace a newer, committed version on all nodes. After a reboot, the time shows whether a user has put
             // the former bytes back since. After a mere remount, only the daemon's last sign can show that.
-            Difference::FormerContent(mtime) if self.has_rebooted() => self.is_after_reboot(mtime),
-            Difference::FormerContent(_) => is_touched,
+            Difference::FormerContent(mtime) => {
+                if self.has_rebooted() {
+                    self.is_after_reboot(mtime)
+                } else {
+                    is_touched
+                }
+            }
             // A save just before the outage may have kept its time and lost its bytes. As an edit, it would empty the
             // file on all nodes. So after a mere remount, a file that a user has emptied is filled again too, which
             // loses no content.
