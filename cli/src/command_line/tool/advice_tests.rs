@@ -21,6 +21,7 @@ const OUTLINES: &[&str] = &["put", "cat", "cat --as-of", "hook add"];
 /// The files with commands that have neither backticks nor a flag, and why that is right.
 const UNMARKED: &[(&str, &str)] = &[
     ("advice/mod.rs", "the adviser's own tables"),
+    ("manual/markdown.rs", "a page of the manual, which advises nothing"),
     ("problems/summary.rs", "completed there"),
     ("git/lost_refs.rs", "put into backticks later"),
     ("types/src/node_status.rs", "put into backticks later"),
