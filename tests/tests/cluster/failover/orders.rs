@@ -37,7 +37,10 @@ fn a_service_is_moved_stopped_and_started_from_any_host() {
     let [first, second] = pair(&cluster, "", r#"echo last >>"$F/app/turns""#);
     cluster.assert_prints(2, &["service", "move", "wiki", "node2"], 1, &["no service wiki"]);
     cluster.assert_prints(2, &["service", "move", "app", "node9"], 1, &["no host"]);
+    fs::remove_file(cluster.root().join("runs")).unwrap();
     cluster.assert_prints(2, &["service", "move", "app", "node2"], 0, &["runs on node2"]);
+    // Until then, the stop would come before the shell has set its trap.
+    await_file(&cluster, "runs");
     cluster.assert_prints(0, &["service", "stop", "app"], 0, &["is stopped"]);
     cluster.await_content("app/turns", "0\nlast\n1\nlast\n");
     cluster.assert_prints(2, &["service", "list"], 0, &["was moved", "was stopped"]);

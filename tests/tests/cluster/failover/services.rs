@@ -42,14 +42,19 @@ pub(super) fn await_status(cluster: &Cluster, code: i32, text: &str) {
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_service_stays_through_restarts_and_moves_with_its_last_words() {
     let mut cluster = Cluster::start(3);
-    let service = r#"trap "echo last >>\"$F/app/turns\"; exit 0" TERM; sleep 600 & wait"#;
+    let service =
+        r#"trap "echo last >>\"$F/app/turns\"; exit 0" TERM; touch runs; sleep 600 & wait"#;
     let first = own(&cluster, 0, "--ttl 60", service);
+    // A service counts as running once its host has the lock. Its start waits for cuts, and so for the daemon.
+    await_file(&cluster, "runs");
     await_status(&cluster, 1, "no other host could take it over");
     let second = own(&cluster, 1, "--ttl 60", service);
     await_service(&cluster, "node1", &["node2"]);
     await_status(&cluster, 0, "running");
-    let metrics = cluster.daemon(2).monitor("/metrics", "").unwrap().body;
-    assert!(metrics.contains(r#"pickbox_service_running{member="node1",directory="app"} 1"#));
+    cluster.await_that("the third host counts the service as running", |cluster| {
+        let metrics = cluster.daemon(2).monitor("/metrics", "").unwrap().body;
+        metrics.contains(r#"pickbox_service_running{member="node1",directory="app"} 1"#)
+    });
     cluster.assert_prints(1, &["rule", "set", "/app", "writer=node2"], 1, &["lock"]);
     for node in 0..3 {
         cluster.terminate(node);
