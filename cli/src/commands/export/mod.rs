@@ -245,8 +245,12 @@ fn take_fresh_cuts(session: &Session, services: &CutServices, path: &RelPath) {
     let Ok(status) = session.status() else { return };
     for directory in services.written_on(&status.node_id, path) {
         let without = format!("the export lacks the latest writes in {}", session.name(directory));
-        // The last cut is whole too, so no error here may cost the backup. A user who may only read is refused a flush.
-        let _ = flush_path_first(session, directory, &without);
+        // The last cut is whole too, so no error here may cost the backup.
+        match flush_path_first(session, directory, &without) {
+            // A user who may only read can never have a cut taken, and would be warned at each backup.
+            Ok(()) | Err(CliError::Refused { code: Code::Denied, .. }) => {}
+            Err(error) => say(format_args!("pickbox: warning: {without}: {error}")),
+        }
     }
 }
 

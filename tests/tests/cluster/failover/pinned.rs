@@ -117,6 +117,22 @@ fn an_export_on_the_writer_has_all_that_the_service_wrote_before() {
     stop(owner);
 }
 
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn an_export_that_gets_no_new_cut_warns_and_has_the_last_one() {
+    let cluster = Cluster::start(3);
+    let owner = serve(&cluster, 0);
+    work(&cluster, 0, "echo sent >rows");
+    cluster.assert_prints(0, &["pause", "for a test"], 0, &[]);
+    run_job(&cluster, "echo unsent >rows");
+    let backup = cluster.root().join("backup");
+    let warning = "warning: the export lacks the latest writes in";
+    cluster.assert_prints(0, &["export", ".", "--to", backup.to_str().unwrap()], 0, &[warning]);
+    assert_eq!(fs::read_to_string(backup.join("app/rows")).unwrap(), "sent\n");
+    cluster.assert_prints(0, &["resume"], 0, &[]);
+    stop(owner);
+}
+
 /// A plugin of 1,500 files in 30 directories. Two thirds of them and a large one differ between the versions.
 fn unpack(directory: &str, version: u32) -> String {
     format!(
