@@ -214,7 +214,7 @@ fn reason(reason: &Reason) -> String {
         Reason::Offered(how) => format!("A large local change is being sent: {how}."),
         Reason::Open { by, hidden } => format!(
             "It is open for writing by {}. It will be replicated when it is closed, or as a \
-             snapshot after 30 s.",
+             snapshot after 30 s unless it has the rule `open=skip`.",
             programs(by, *hidden)
         ),
         Reason::FormerOpen => {

@@ -172,8 +172,8 @@ pub(super) fn undo(
 pub(super) fn is_taken(mirror: &InstalledMirror) -> CliError {
     let folder = shell_path(&mirror.folder);
     CliError::Usage(format!(
-        "{folder} is a mirror, and this would make it the folder of a host of the cluster. To do that, first run `pickbox setup \
-         {folder} --undo`, and remove {} and {}.",
+        "{folder} is a mirror, and this would make it the folder of a host of the cluster. To do that, stop the mirror \
+         with `pickbox setup {folder} --undo` if it still runs. Then remove {} and {}.",
         shell_path(mirror.drop_in()),
         shell_path(&mirror.state_dir)
     ))

@@ -80,9 +80,13 @@ fn again(
     let file = file.display();
     let folder = options.data_dir.display();
     if request.folder.as_ref().is_some_and(|requested| *requested != options.data_dir) {
+        let flag = if request.instance.is_first() {
+            "also pass --name NAME, such as --name www"
+        } else {
+            "pass a name that is not in use with --name"
+        };
         return Err(usage(format!(
-            "{} already replicates {folder} (see {file}). To add another folder on this host, also pass \
-             --name NAME, such as --name www.",
+            "{} already replicates {folder} (see {file}). To add another folder on this host, {flag}.",
             request.instance
         )));
     }
