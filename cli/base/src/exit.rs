@@ -156,8 +156,8 @@ impl fmt::Display for CliError {
             Self::Unreachable { address, source } if is_other_port(source) => {
                 write!(
                     f,
-                    "{address} answers, but it is not the admin port of a daemon. If it is a daemon's peer port, \
-                     the admin port is by default 1000 higher"
+                    "{address} answers, but it is not the admin port of a daemon, or that daemon has just stopped. If \
+                     it is a daemon's peer port, the admin port is by default 1000 higher"
                 )?;
                 match above(address) {
                     _ if is_remote(address) => write!(f, ". {ON_LOOPBACK}"),
