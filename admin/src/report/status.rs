@@ -526,9 +526,8 @@ impl StatusReport {
         let versions = self.counters.get("history_versions").filter(|count| **count > 0)?;
         let pinned = self.counters.get("history_pinned_bytes").filter(|bytes| **bytes > 0);
         Some(format!(
-            "{} in {versions} old {}{}",
+            "{} in {versions} old versions{}",
             bytes_words(*self.counters.get("history_bytes")?),
-            if *versions == 1 { "version" } else { "versions" },
             pinned.map_or_else(String::new, |bytes| format!(
                 ", {} of it for snapshots",
                 bytes_words(*bytes)
