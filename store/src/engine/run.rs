@@ -493,6 +493,7 @@ impl Engine {
                 }
                 // No deletion is judged during any walk, which may show that the files were only moved.
                 self.deletions.held.walk_started();
+                self.sightings.owed_listings.walk_started(&top);
                 Ok(())
             }
             Sighting::WalkDone { top, complete } => {
@@ -506,6 +507,7 @@ impl Engine {
                     self.sightings.review.walk_done();
                 }
                 self.deletions.held.walk_done();
+                self.sightings.owed_listings.walk_done(self.clock.now_ms);
                 self.walk_done(&top, complete)?;
                 // The last two steps clear up after the former run, and rely on the first scan having seen every file.
                 if !self.has_scanned() {

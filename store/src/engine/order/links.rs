@@ -8,13 +8,17 @@
 //! So each direction, out to the log and into this disk, lists the links that wait, with their former targets. A link
 //! waits for a limited time in all, so that one which keeps changing is not held back for ever.
 
+use std::collections::BTreeSet;
+
 use pickbox_types::name::RelPath;
 use pickbox_types::record::{Body, FileId, Record};
 
 use crate::agreed::Touched;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
+use crate::engine::order::WAIT_MS;
 use crate::engine::order::lane::target;
+use crate::engine::pending::reason::{Blocker, Wait};
 use crate::engine::state::Engine;
 use crate::placed::LocalId;
 
@@ -120,11 +124,7 @@ impl Engine {
         &self,
         link: LocalId,
     ) -> Result<Vec<LocalId>, Fatal> {
-        let Some(row) = self.row(link)? else { return Ok(Vec::new()) };
-        let Some(Body::Symlink { target: to }) = row.seen.and_then(|seen| seen.body) else {
-            return Ok(Vec::new());
-        };
-        let path = self.path_of_row(row.parent)?.and_then(|directory| target(&directory, &to));
+        let path = self.target_of(link)?;
         let mut renamed = Vec::new();
         let mut at = LocalId::ROOT;
         for name in path.iter().flat_map(RelPath::names) {
@@ -142,6 +142,58 @@ impl Engine {
             }
         }
         Ok(renamed)
+    }
+
+    /// Why a link has to wait for files in its target that have no rows yet; `None` if it need not, or is no link.
+    ///
+    /// The watcher reports a release before the link to it. But after `mv next r2`, an engine that is behind drops the
+    /// sightings below `next`, and asks for them again. The answers then come after the link.
+    pub(super) fn wait_for_target(&self, link: LocalId) -> Result<Option<Blocker>, Fatal> {
+        let waiting = Blocker::LargeFile(None);
+        let has_waited = self.pending.reason(link) == Some(Wait::Queued(Some(waiting)));
+        // This only saves the reads.
+        if !has_waited
+            && self.sightings.owed_listings.is_empty()
+            && self.sightings.lookups.is_empty()
+        {
+            return Ok(None);
+        }
+        let Some(to) = self.target_of(link)? else { return Ok(None) };
+        let Some(queued_ms) = self.pending.queued_ms(link) else { return Ok(None) };
+        // The limit is for a target in which something is asked for all the time.
+        if self.clock.now_ms < queued_ms + WAIT_MS && self.awaits_sightings_at(&to)? {
+            return Ok(Some(waiting));
+        }
+        // The files that were found meanwhile are behind it in the outbox. This blocker puts it at the end, once.
+        Ok(has_waited.then_some(Blocker::Unsettled))
+    }
+
+    /// Whether the watcher still has to answer a request for a walk or a look in the directory at a path.
+    fn awaits_sightings_at(&self, path: &RelPath) -> Result<bool, Fatal> {
+        if self.sightings.owed_listings.may_find_at(path, self.clock.now_ms) {
+            return Ok(true);
+        }
+        let Some(top) = self.resolve_local(path)? else { return Ok(false) };
+        if !self.is_directory(top)? {
+            return Ok(false);
+        }
+        let directories: BTreeSet<_> = self.sightings.lookups.directories().collect();
+        for directory in directories {
+            if self.rows().is_within(directory, top)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Where the link of a row leads on this disk. `None` if it is no link, or its target is absolute or outside the
+    /// folder.
+    fn target_of(&self, link: LocalId) -> Result<Option<RelPath>, Fatal> {
+        let Some(row) = self.row(link)? else { return Ok(None) };
+        let Some(Body::Symlink { target: to }) = row.seen.and_then(|seen| seen.body) else {
+            return Ok(None);
+        };
+        Ok(self.path_of_row(row.parent)?.and_then(|directory| target(&directory, &to)))
     }
 
     /// Where the link of a row led when disk and log last agreed about it. The side that has not got the change yet

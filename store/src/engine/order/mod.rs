@@ -10,6 +10,7 @@
 //! | a link, the rename or mode of a directory, anything in a git repository | the large files that it leads to | [`WAIT_MS`] |
 //! | any (`renames`) | the renames before it | as for large files |
 //! | a link (`links`) | the rename that puts its target in place | that of the rename |
+//! | a link (`links`) | the walks and looks that were asked for in its target | [`WAIT_MS`] |
 //! | a deletion (`links`) | the change of a link that still leads there | [`WAIT_MS`] |
 //! | a rename or deletion (`vacated_names`) | the large files that take over its name | their transfer |
 //!

@@ -115,6 +115,9 @@ impl Engine {
             // It waits only while it is young, or a long walk would hold it back without a bound.
             return Ok(Some(Blocker::LargeFile(None)));
         }
+        if let Some(blocker) = self.wait_for_target(id)? {
+            return Ok(Some(blocker));
+        }
         // It is a large file itself, for which the others wait. If it waited too, it could be waiting for its own
         // transfer.
         if self.pending.is_offered(id) {

@@ -243,7 +243,7 @@ impl Engine {
         // If its attributes could not be read, the directory has no row yet, and a walk would fail in the same way.
         let is_taken_in = !self.sightings.left_out.waits_for_attributes(&path);
         if is_taken_in && self.owes_list_below(parent, name)? {
-            self.ask_watch(WatchRequest::Rescan(path));
+            self.ask_listing(path);
         }
         Ok(())
     }
@@ -488,7 +488,10 @@ impl Engine {
     /// would not report them.
     fn found_again(&mut self, id: LocalId, stat: &Stat) -> Result<(), Fatal> {
         let is_given_up = self.sightings.given_up.contains(&(stat.ino, stat.btime));
-        if is_given_up { self.ask_rescan(id) } else { Ok(()) }
+        if is_given_up && let Some(path) = self.path_of_row(id)? {
+            self.ask_listing(path);
+        }
+        Ok(())
     }
 
     /// Takes in that the file of a row is at another name.

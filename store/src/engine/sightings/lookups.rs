@@ -75,6 +75,12 @@ impl Engine {
         Ok(())
     }
 
+    /// Asks the watcher to walk a directory whose contents have no rows. A link to it waits for that walk.
+    pub(super) fn ask_listing(&mut self, directory: RelPath) {
+        self.sightings.owed_listings.insert(directory.clone(), self.clock.now_ms);
+        self.ask_watch(WatchRequest::Rescan(directory));
+    }
+
     /// Asks again for names that were asked for by a former path, after a directory was moved or renamed.
     pub(in crate::engine) fn ask_again(
         &mut self,

@@ -17,6 +17,7 @@
 //! | [`ignoring`] | the rules of `.pickboxignore` |
 //! | [`left_out`] | the paths that cannot be replicated |
 //! | `lookups`, `pending_lookups` | asks the watcher to look again, and remembers what is unanswered |
+//! | `owed_listings` | the directories that have arrived without their contents |
 //! | `owed_walk` | the progress of a walk that something waits for |
 //! | `tick` | the timers |
 
@@ -31,6 +32,7 @@ pub(super) mod left_out;
 mod lookups;
 mod observe;
 mod observed_entry;
+mod owed_listings;
 pub(super) mod owed_walk;
 pub(super) mod pending_lookups;
 mod renamed_away;
@@ -46,6 +48,7 @@ use pickbox_types::time::Time;
 
 use self::ignoring::IgnoreRules;
 use self::left_out::AllLeftOut;
+use self::owed_listings::OwedListings;
 use self::pending_lookups::PendingLookups;
 use self::renamed_away::RenamedAway;
 use crate::placed::LocalId;
@@ -61,6 +64,8 @@ pub(super) struct Sightings {
     /// Directories whose contents must be listed again, by inode and birth time. The rows of their contents were
     /// dropped or never made, and the watcher does not list a directory again just because it was renamed.
     pub(super) given_up: BTreeSet<(u64, Time)>,
+    /// Those of them that have turned up, until the walk that was asked for has reported all below them.
+    pub(super) owed_listings: OwedListings,
     /// The names that the watcher was asked to look at and has not reported yet.
     pub(super) lookups: PendingLookups,
     /// Directories that a walk has missed, and may still find under another name. They count as deleted only when it

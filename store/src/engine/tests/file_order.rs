@@ -199,6 +199,52 @@ fn a_link_comes_after_the_rename_of_its_target() {
     }
 }
 
+/// Lets the first host send what it can in some seconds, while its watcher answers no request.
+fn commit_without_answers(fleet: &mut Fleet) {
+    for _ in 0..4 {
+        fleet.pass(0, ORDER_MS);
+        fleet.commit(0);
+        while fleet.deliver(0) {}
+    }
+}
+
+/// Source: a request to a mirror failed on a busy machine, whose engine was behind its watcher.
+#[test]
+fn a_link_comes_after_a_release_that_was_renamed_before_its_sightings_were_taken_in() {
+    let paths = ["next", "next/pages", "next/index", "next/pages/about"];
+    for taken_in in 0..paths.len() {
+        let mut fleet = released();
+        fs::create_dir_all(fleet.hosts[0].path("next/pages")).unwrap();
+        fleet.hosts[0].write("next/index", "new");
+        fleet.hosts[0].write("next/pages/about", "new");
+        let mut looks = paths.map(|path| fleet.see(0, &rel(path)).unwrap()).into_iter();
+        looks.by_ref().take(taken_in).for_each(|look| fleet.tell(0, look));
+        commit_without_answers(&mut fleet);
+
+        let at = |path| fleet.hosts[0].path(path);
+        fs::rename(at("next"), at("r1")).unwrap();
+        std::os::unix::fs::symlink("r1", at("link")).unwrap();
+        fs::rename(at("link"), at("current")).unwrap();
+        let later = [
+            fleet.see_moved(0, &rel("r1")),
+            fleet.see(0, &rel("next")),
+            fleet.see_moved(0, &rel("current")),
+        ];
+        looks.chain(later.map(Option::unwrap)).for_each(|look| fleet.tell(0, look));
+        commit_without_answers(&mut fleet);
+
+        fleet.settle();
+        fleet.pass(0, ORDER_MS);
+        fleet.settle();
+        assert_eq!(shown(&fleet), both("old", "r1"), "{taken_in} were taken in");
+        let index = &fleet.hosts[2].engine().index;
+        let [first, second, link] = ["r1/index", "r1/pages/about", "current"].map(|path| {
+            index.record(index.resolve(&rel(path)).unwrap().unwrap()).unwrap().unwrap().changed
+        });
+        assert!(first.max(second) <= link, "{taken_in}: {first:?} {second:?} {link:?}");
+    }
+}
+
 /// A walk may report a file again while it waits in the outbox.
 #[test]
 fn a_second_look_at_a_file_does_not_let_a_link_overtake_it() {
