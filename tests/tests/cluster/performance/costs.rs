@@ -45,9 +45,18 @@ fn calls(traces: &Path, call: &str) -> u64 {
     count_lines(traces, |line| line.starts_with(&start) && !is_checkpoint(line))
 }
 
+/// Whether a call only looks at the daemon's limits, or at the top of its state and at its log. Each request for the
+/// status does so, and a test that waits makes more of those on a slow machine.
+fn is_for_status(line: &str) -> bool {
+    const LOOKS: [&str; 2] = ["statx(", "getdents64("];
+    const PLACES: [&str; 4] = ["</proc/", ".pickbox>", ".pickbox\"", ".pickbox/wal"];
+    LOOKS.iter().any(|call| line.starts_with(call)) && PLACES.iter().any(|it| line.contains(it))
+}
+
 fn count_lines(traces: &Path, counts: impl Fn(&str) -> bool) -> u64 {
     let files = fs::read_dir(traces).unwrap().flatten();
-    let count = |text: String| text.lines().filter(|line| counts(line)).count();
+    let count =
+        |text: String| text.lines().filter(|line| counts(line) && !is_for_status(line)).count();
     let all: usize = files.map(|file| count(fs::read_to_string(file.path()).unwrap())).sum();
     all.try_into().unwrap()
 }
