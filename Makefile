@@ -116,7 +116,7 @@ pre-commit: ## check before a commit, as the git hook does: formatting, lints an
 ci: ## check before a push: `pre-commit`, `test`, the demo, and real daemons under faults; needs root, and under an hour
 	.ci/run
 
-release-check: ## check before a release: `ci` and every other test, resumably (SHORT=1 for two hours, T=STEP); needs root, and a day
+release-check: ## check before a release: `ci` and every other test, resumably (SHORT=1 for four hours, T=STEP); needs root, and a day
 	scripts/release-check $(if $(SHORT),--short) $(T)
 
 check: lint doc test sim ## a check without root or daemons: formatting, `lint`, `doc`, `test`, `sim` and the Raft checklist
