@@ -25,7 +25,7 @@ use pickbox_types::requests::Request;
 
 use crate::mirror_server::list::MirrorList;
 use crate::redundancy::check_departure;
-use crate::status_report::tell;
+use crate::status_report::{silent_log, tell};
 use crate::token_admin::KeyAdmin;
 
 /// How long a change of the members or the leader may take.
@@ -171,8 +171,7 @@ fn transfer(to: Option<&NodeName>, log: &Handle) -> Result<Reply, Refusal> {
 }
 
 pub(crate) fn status(log: &Handle) -> Result<Status, Refusal> {
-    tell(|reply| log.send(Command::Status(reply)).is_ok())
-        .ok_or_else(|| Refusal::new(Code::Stopping, "the daemon is shutting down"))
+    tell(|reply| log.send(Command::Status(reply)).is_ok()).ok_or_else(silent_log)
 }
 
 /// Sends a command to the log; `None` if the answer does not come in time.

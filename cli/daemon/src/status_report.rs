@@ -81,8 +81,7 @@ pub(crate) fn of(
 ) -> Result<Reply, Refusal> {
     let (log, watch) = neighbours(log, watch);
     let Some(log) = log else {
-        let text = "the daemon is shutting down";
-        return Err(Refusal::new(Code::Stopping, text));
+        return Err(silent_log());
     };
     let alarms = all_alarms((store, &alarm), Some(&log), watch.as_ref());
     let mut report = report(own, (store, &alarms), &log, watch.as_ref());
@@ -135,6 +134,12 @@ pub(crate) fn vitals(
     let (log, watch) = neighbours(log, watch);
     let (log, watch) = (log.as_ref(), watch.as_ref());
     own_node_status(store, log, watch, all_alarms((store, alarm), log, watch))
+}
+
+/// The refusal of a request to which the log has given no answer in time. That does not show which cause it is.
+pub(crate) fn silent_log() -> Refusal {
+    let text = "the daemon is shutting down, or is too busy to answer; try again";
+    Refusal::new(Code::Stopping, text)
 }
 
 /// What the log or the watcher answers, unless it takes too long.

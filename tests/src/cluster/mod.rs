@@ -315,7 +315,8 @@ impl Cluster {
     #[must_use]
     pub fn status(&self, number: usize) -> Option<StatusReport> {
         let answer = self.daemons[number].door().ask("STATUS json", STATUS_ANSWER).ok()?;
-        if answer.starts_with("ERROR starting: ") {
+        // A daemon also says `stopping` if its log is slow to answer, as on an emulated machine.
+        if answer.starts_with("ERROR starting: ") || answer.starts_with("ERROR stopping: ") {
             return None;
         }
         Some(serde_json::from_str(&answer).unwrap_or_else(|error| panic!("{error}: {answer}")))
