@@ -65,7 +65,7 @@ impl Engine {
         }
         let checkpoint = &self.lifecycle.checkpoint;
         let is_coming = checkpoint.running.is_some() || checkpoint.wanted_ms.is_some();
-        let vouching = self.lifecycle.second_copy.vouch(placed, checkpoint.floor.index);
+        let vouching = self.lifecycle.second_copy.vouch(placed);
         if vouching.needs_checkpoint && !is_coming {
             self.checkpoint_within(SECOND_COPY_MS);
         }
@@ -142,6 +142,7 @@ impl Engine {
         }
         self.lifecycle.checkpoint.running = Some(self.index.position());
         self.lifecycle.checkpoint.placed = self.placed_before();
+        self.lifecycle.second_copy.begin_sync(self.inbound.unplaced.floor);
         // Both are decided now, since only what is done by now is covered by this sync. An *adoption* is the comparison
         // of a folder without rows with the log. Its stored note may go only together with the durable rows, or the
         // next start would send outdated files as edits.
@@ -226,6 +227,7 @@ impl Engine {
             return Ok(());
         }
         self.lifecycle.checkpoint.count += 1;
+        self.lifecycle.second_copy.end_checkpoint(self.lifecycle.checkpoint.floor.index);
         self.lifecycle.kept_log.checkpointed(position.index);
         self.release_log();
         log::debug!("event=checkpoint index={}", position.index);

@@ -3,6 +3,9 @@
 //! A content that is offered to this server is synced before the log names it. One that the other server has committed
 //! alone is fetched later, and only a checkpoint syncs it. The leader concludes from the placed index that any machine
 //! may fail. So this server reports no more than its last checkpoint covers, until that includes such contents.
+//!
+//! A checkpoint covers the entries that the folder showed when its sync began. Its floor can be higher: that passes files
+//! which a power outage may have damaged, and which are then fetched and placed again.
 
 use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_raft_core::log::{Content, Entry, Payload};
@@ -12,6 +15,10 @@ use pickbox_raft_core::log::{Content, Entry, Payload};
 pub(in crate::engine) struct SecondCopy {
     /// The last entry that may name one; `None` if a checkpoint has covered them all.
     unsynced_through: Option<Index>,
+    /// The placed index when the latest sync began.
+    syncing: Index,
+    /// The entry up to which the last checkpoint of this run has synced the log's version of every file.
+    synced: Index,
 }
 
 /// What to tell the leader, and what to do so that it can be told more.
@@ -48,8 +55,19 @@ impl SecondCopy {
         self.unsynced_through = self.unsynced_through.max(Some(index));
     }
 
-    /// The files are `placed` up to one entry, and a checkpoint has `synced` them up to another.
-    pub(in crate::engine) fn vouch(&mut self, placed: Index, synced: Index) -> Vouching {
+    /// A checkpoint begins a sync while the files are `placed` up to this entry.
+    pub(in crate::engine) fn begin_sync(&mut self, placed: Index) {
+        self.syncing = placed;
+    }
+
+    /// The checkpoint of the latest sync is complete, with this floor.
+    pub(in crate::engine) fn end_checkpoint(&mut self, floor: Index) {
+        self.synced = self.syncing.min(floor);
+    }
+
+    /// Decides what to report while the files are `placed` up to this entry.
+    pub(in crate::engine) fn vouch(&mut self, placed: Index) -> Vouching {
+        let synced = self.synced;
         self.unsynced_through.take_if(|through| *through <= synced);
         match self.unsynced_through {
             None => Vouching { placed, needs_checkpoint: false },
@@ -84,9 +102,14 @@ mod tests {
         fn a_content_of_the_other_server_is_reported_only_when_it_is_synced(
             were_offered in prop::collection::vec(any::<bool>(), 1..12),
             placed in 0..12_u64,
-            synced in 0..12_u64,
+            (placed_at_sync, floor) in (0..12_u64, 0..12_u64),
         ) {
             let mut copy = SecondCopy::default();
+            copy.begin_sync(Index::new(placed_at_sync));
+            copy.end_checkpoint(Index::new(floor));
+            // A sync that has not ended covers nothing.
+            copy.begin_sync(Index::new(placed));
+            let synced = placed_at_sync.min(floor);
             let mut fetched = Vec::new();
             for (index, was_offered) in (1..).zip(were_offered) {
                 let holders: &[u64] = if was_offered { &[1, 2] } else { &[1] };
@@ -95,7 +118,7 @@ mod tests {
                     fetched.push(index);
                 }
             }
-            let vouching = copy.vouch(Index::new(placed), Index::new(synced));
+            let vouching = copy.vouch(Index::new(placed));
             fetched.retain(|index| *index > synced);
             prop_assert!(fetched.iter().all(|index| vouching.placed.get() < *index));
             prop_assert!(!fetched.is_empty() || vouching.placed.get() == placed);

@@ -67,6 +67,7 @@ mod restore;
 mod reused_names;
 mod roots;
 mod rot;
+mod second_copy;
 mod service_order;
 mod silent_changes;
 mod space;
