@@ -370,6 +370,15 @@ impl Driver<'_> {
 
     fn check_health(&mut self) -> Result<(), CliError> {
         let status = fetch_status(self.target)?;
+        if status.node_id != self.assignment.node {
+            // Tickets and reports carry the name, and those of a former name count for nothing. `Conflict` ends this
+            // process, and the next one reads the new name.
+            let text = format!(
+                "this host was renamed from {} to {}. Start `pickbox own` again; the unit pickbox-own@ does that by itself",
+                self.assignment.node, status.node_id
+            );
+            return Err(CliError::Refused { code: Code::Conflict, text });
+        }
         self.lookout.note_level(&status);
         match status.reasons.into_iter().find(|it| it.bars_takeover_by(&self.assignment.node)) {
             Some(problem) => Err(CliError::Cluster(problem.text)),

@@ -54,6 +54,29 @@ fn a_service_is_moved_stopped_and_started_from_any_host() {
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
+fn the_supervisor_of_a_renamed_host_ends_and_the_next_one_stands_by() {
+    let mut cluster = Cluster::start(3);
+    fs::write(cluster.root().join("last"), "").unwrap();
+    let writer = own(&cluster, 0, "", SERVICE);
+    await_file(&cluster, "runs");
+    let former = own(&cluster, 1, "", SERVICE);
+    await_service(&cluster, "node1", &["node2"]);
+    cluster.assert_prints(0, &["member", "remove", "node2"], 0, &[]);
+    cluster.terminate(1);
+    let token = format!("--token-file={}", cluster.create_token(0).display());
+    let daemon = cluster.daemon_mut(1);
+    (daemon.name, daemon.entry) = ("shop".to_owned(), vec!["--rejoin".to_owned(), token]);
+    cluster.restart(1);
+    finish(former, 1, "renamed from node2 to shop");
+    let next = own(&cluster, 1, "", SERVICE);
+    await_service(&cluster, "node1", &["shop"]);
+    cluster.assert_prints(2, &["service", "move", "app", "shop"], 0, &["runs on shop"]);
+    stop(writer);
+    stop(next);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
 fn held_changes_keep_a_service_on_its_host_until_they_are_decided() {
     let cluster = Cluster::start_with(3, &["--hold-deletes=5,1"]);
     fs::create_dir_all(cluster.path(0, "app/many")).unwrap();
