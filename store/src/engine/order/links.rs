@@ -18,6 +18,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::order::WAIT_MS;
 use crate::engine::order::lane::target;
+use crate::engine::pending::explanation::FlushRule;
 use crate::engine::pending::reason::{Blocker, Wait};
 use crate::engine::state::Engine;
 use crate::placed::LocalId;
@@ -144,7 +145,7 @@ impl Engine {
         Ok(renamed)
     }
 
-    /// Why a link has to wait for files in its target that have no rows yet; `None` if it need not, or is no link.
+    /// Why a link has to wait for files in its target that have no rows yet, or are unread; `None` if it need not, or is no link.
     ///
     /// The watcher reports a release before the link to it. But after `mv next r2`, an engine that is behind drops the
     /// sightings below `next`, and asks for them again. The answers then come after the link.
@@ -180,6 +181,23 @@ impl Engine {
         let directories: BTreeSet<_> = self.sightings.lookups.directories().collect();
         for directory in directories {
             if self.rows().is_within(directory, top)? {
+                return Ok(true);
+            }
+        }
+        // Without the first test, each link to a directory would search all looks of a scan.
+        Ok(self.sightings.owed_listings.has_arrived_at(path, self.clock.now_ms)
+            && self.has_unread_new_file(top)?)
+    }
+
+    /// Whether the watcher still has to read a new file below a directory. One that is open or unreadable does not
+    /// count, as for a flush, since that may last for any time.
+    fn has_unread_new_file(&self, top: LocalId) -> Result<bool, Fatal> {
+        for (id, _) in self.pending.looks() {
+            if let Some(row) = self.row(id)?
+                && row.base.is_none()
+                && self.rows().is_within(row.parent, top)?
+                && self.flush_rule(id) == FlushRule::Waits
+            {
                 return Ok(true);
             }
         }

@@ -244,6 +244,8 @@ impl Engine {
         let is_taken_in = !self.sightings.left_out.waits_for_attributes(&path);
         if is_taken_in && self.owes_list_below(parent, name)? {
             self.ask_listing(path);
+        } else if hint.has(Hint::MOVED_HERE) {
+            self.sightings.owed_listings.moved_to(path, self.clock.now_ms);
         }
         Ok(())
     }

@@ -17,7 +17,7 @@
 //! | [`ignoring`] | the rules of `.pickboxignore` |
 //! | [`left_out`] | the paths that cannot be replicated |
 //! | `lookups`, `pending_lookups` | asks the watcher to look again, and remembers what is unanswered |
-//! | `owed_listings` | the directories that have arrived without their contents |
+//! | `owed_listings` | the directories that have just arrived, perhaps without their contents |
 //! | `owed_walk` | the progress of a walk that something waits for |
 //! | `tick` | the timers |
 
@@ -64,7 +64,7 @@ pub(super) struct Sightings {
     /// Directories whose contents must be listed again, by inode and birth time. The rows of their contents were
     /// dropped or never made, and the watcher does not list a directory again just because it was renamed.
     pub(super) given_up: BTreeSet<(u64, Time)>,
-    /// Those of them that have turned up, until the walk that was asked for has reported all below them.
+    /// Those of them that have turned up lately, and other directories that were just moved.
     pub(super) owed_listings: OwedListings,
     /// The names that the watcher was asked to look at and has not reported yet.
     pub(super) lookups: PendingLookups,

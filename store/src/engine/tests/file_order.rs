@@ -212,7 +212,8 @@ fn commit_without_answers(fleet: &mut Fleet) {
 #[test]
 fn a_link_comes_after_a_release_that_was_renamed_before_its_sightings_were_taken_in() {
     let paths = ["next", "next/pages", "next/index", "next/pages/about"];
-    for taken_in in 0..paths.len() {
+    let cases = (0..paths.len()).flat_map(|taken_in| [(taken_in, false), (taken_in, true)]);
+    for (taken_in, leaves_unread) in cases {
         let mut fleet = released();
         fs::create_dir_all(fleet.hosts[0].path("next/pages")).unwrap();
         fleet.hosts[0].write("next/index", "new");
@@ -232,6 +233,11 @@ fn a_link_comes_after_a_release_that_was_renamed_before_its_sightings_were_taken
         ];
         looks.chain(later.map(Option::unwrap)).for_each(|look| fleet.tell(0, look));
         commit_without_answers(&mut fleet);
+        if leaves_unread {
+            // A real walk only finds the files. The watcher reads each when the engine has asked for it.
+            fleet.walk(0);
+            commit_without_answers(&mut fleet);
+        }
 
         fleet.settle();
         fleet.pass(0, ORDER_MS);
@@ -241,7 +247,10 @@ fn a_link_comes_after_a_release_that_was_renamed_before_its_sightings_were_taken
         let [first, second, link] = ["r1/index", "r1/pages/about", "current"].map(|path| {
             index.record(index.resolve(&rel(path)).unwrap().unwrap()).unwrap().unwrap().changed
         });
-        assert!(first.max(second) <= link, "{taken_in}: {first:?} {second:?} {link:?}");
+        assert!(
+            first.max(second) <= link,
+            "{taken_in} {leaves_unread}: {first:?} {second:?} {link:?}"
+        );
     }
 }
 
