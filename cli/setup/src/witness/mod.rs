@@ -97,7 +97,7 @@ pub(crate) fn undo(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, 
     let text = format!(
         "{}{} is stopped and will not start at boot. Its state is kept in {}.\n\
          To start it again: {}\n\
-         Without it, replication stops when either server fails. If the cluster goes on and still lists it, run \
+         With only two servers, replication stops when either fails. If the cluster goes on and still lists it, run \
          `pickbox member remove {}` in the folder on a server.\n",
         if is_off { "Nothing to do: " } else { "" },
         witness.unit(),
