@@ -145,7 +145,8 @@ impl Engine {
         Ok(renamed)
     }
 
-    /// Why a link has to wait for files in its target that have no rows yet, or are unread; `None` if it need not, or is no link.
+    /// Why a link has to wait for files in its target that have no rows yet, or are unread; `None` if it need not,
+    /// or is no link.
     ///
     /// The watcher reports a release before the link to it. But after `mv next r2`, an engine that is behind drops the
     /// sightings below `next`, and asks for them again. The answers then come after the link.
