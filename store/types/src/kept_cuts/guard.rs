@@ -28,6 +28,8 @@ const SUCCESSORS_MS: u64 = 20_000;
 const UNDECIDED_MS_MAX: u64 = 120_000;
 /// The time between two looks at it.
 const REVIEW_MS: u64 = 2_000;
+/// For so long after an update, unusual deletions are checked for being its rest. That reads all recent cuts.
+const CLEAN_UP_MS: u64 = 120_000;
 
 /// A file or symlink that a cut deletes.
 #[derive(Clone, Debug)]
@@ -87,14 +89,19 @@ struct RecentPeak {
 }
 
 impl RecentPeak {
-    /// Takes in a value, and returns whether it is over twice the peak.
-    fn surges(&mut self, value: u64, now_ms: u64) -> bool {
+    /// The peak at this time.
+    fn at(&mut self, now_ms: u64) -> u64 {
         let window = now_ms / WINDOW_MS;
         if window != self.window {
             let former = if window == self.window + 1 { self.present } else { 0 };
             *self = Self { window, present: 0, former };
         }
-        let surges = value > self.present.max(self.former).saturating_mul(2);
+        self.present.max(self.former)
+    }
+
+    /// Takes in a value, and returns whether it is over twice the peak.
+    fn surges(&mut self, value: u64, now_ms: u64) -> bool {
+        let surges = value > self.at(now_ms).saturating_mul(2);
         self.present = self.present.max(value);
         surges
     }
@@ -127,6 +134,8 @@ pub struct CutGuard {
     breaker: Breaker<(RelPath, EndedVersions)>,
     recent: RecentCuts,
     undecided: Option<Undecided>,
+    /// When a mass deletion last proved to be an update.
+    updated_ms: Option<u64>,
     brake: Brake,
     displaced: VecDeque<EndedVersions>,
     lost_files: RecentPeak,
@@ -143,8 +152,12 @@ impl CutGuard {
         kept: &KeptCuts,
     ) -> Option<SnapshotChange> {
         let now_ms = terms.size.now_ms;
+        // The update may have ended since the last review. These deletions would then pass for a part of it.
+        if self.undecided.is_some() && !changes.deleted.is_empty() {
+            self.mass_after_replacements(terms);
+        }
         let was_undecided = self.undecided.is_some();
-        let lost_before = self.count_deleted(changes, terms);
+        let lost = self.count_deleted(changes, terms);
         let verdict = self.count_displaced(&changes.displaced, terms);
         if let Some(mass) = self.review(service, terms, kept) {
             return Some(SnapshotChange::PinCut(mass));
@@ -158,7 +171,7 @@ impl CutGuard {
         }
         let bytes = changes.displaced.iter().map(|it| it.bytes()).fold(0, u64::saturating_add);
         let percent = bytes / (terms.room.bytes / 100).max(1);
-        let lost = self.breaker.lost_count().saturating_sub(lost_before);
+        let lost = self.without_update(lost, &changes.deleted, now_ms);
         let reasons = [
             self.lost_files.surges(lost, now_ms),
             self.displaced_percent.surges(percent, now_ms),
@@ -196,14 +209,7 @@ impl CutGuard {
         }
         let former = self.undecided.take();
         self.breaker.mass(terms.deletions)?;
-        for file in self.recent.replaced(Evidence::Proven) {
-            self.breaker.remove(file);
-        }
-        let Some(newest) = self.breaker.mass(terms.deletions) else {
-            // An update does not make so many deletions usual.
-            self.lost_files = RecentPeak::default();
-            return None;
-        };
+        let newest = self.mass_after_replacements(terms)?;
         let lost = self.breaker.lost_count();
         let undecided = Undecided {
             since_ms: former.map_or(now_ms, |it| it.since_ms),
@@ -220,6 +226,36 @@ impl CutGuard {
         let ended = losses.map(|(.., (_, ended))| *ended).collect();
         *self = Self::default();
         Some(mass_change(service, ended, kept, terms.last))
+    }
+
+    /// Returns what [`Breaker::mass`] says without the replaced files. If that is nothing, the mass was an update.
+    fn mass_after_replacements(&mut self, terms: GuardTerms) -> Option<FileId> {
+        self.forget_replaced();
+        let newest = self.breaker.mass(terms.deletions);
+        if newest.is_none() {
+            self.undecided = None;
+            self.updated_ms = Some(terms.size.now_ms);
+            // An update does not make so many deletions usual.
+            self.lost_files = RecentPeak::default();
+        }
+        newest
+    }
+
+    fn forget_replaced(&mut self) {
+        for file in self.recent.replaced(Evidence::Proven) {
+            self.breaker.remove(file);
+        }
+    }
+
+    /// Of the `lost` files of a cut, the number that are not the rest of an update. That rest is too small to be a
+    /// mass. If it counted as usual, the cut before a wipe that begins at the same pace would not be reserved.
+    fn without_update(&mut self, lost: u64, deleted: &[GoneFile], now_ms: u64) -> u64 {
+        let follows_update = self.updated_ms.is_some_and(|it| now_ms <= it + CLEAN_UP_MS);
+        if follows_update && lost > self.lost_files.at(now_ms) {
+            self.forget_replaced();
+        }
+        let still_lost = deleted.iter().filter(|it| self.breaker.get_mut(it.file).is_some());
+        lost.min(still_lost.map(|_| 1).sum())
     }
 
     /// Whether the service has enough new files to bring the losses below the limit.
@@ -253,7 +289,7 @@ impl CutGuard {
         }
     }
 
-    /// Returns the number of lost files before this cut.
+    /// Returns by how many files this cut raises the losses.
     fn count_deleted(&mut self, changes: &CutChanges, terms: GuardTerms) -> u64 {
         if let Some(undecided) = &mut self.undecided {
             undecided.breaker_ms += 1;
@@ -278,7 +314,7 @@ impl CutGuard {
             left_directories: changes.left_directories.clone(),
             offsets,
         });
-        before
+        self.breaker.lost_count().saturating_sub(before)
     }
 
     /// Lets each new file make up for a lost one of its directory. Returns those, by the positions of the new ones.

@@ -52,6 +52,8 @@ struct Service {
     /// Whether contents are hashed only after their cut is weighed.
     are_files_large: bool,
     pins: Vec<MassChange>,
+    /// The last entry that each of them includes.
+    pinned: Vec<Index>,
 }
 
 fn rel(directory: &str, name: &str) -> RelPath {
@@ -147,7 +149,7 @@ impl Service {
         let (changes, ids) = self.changes();
         let terms = self.terms();
         match self.guard.weigh(SERVICE, &changes, terms, &self.kept) {
-            Some(SnapshotChange::PinCut(pin)) => self.pins.push(pin),
+            Some(SnapshotChange::PinCut(pin)) => self.pin(pin),
             Some(_) => self.kept.keep(tests::moment(self.last)),
             None => {}
         }
@@ -156,6 +158,11 @@ impl Service {
         self.ids = ids;
         let content_at = |path: &RelPath| Some(content(&self.logged.files.get(path)?.text));
         self.guard.committed(terms.last, terms.last.next(), content_at);
+    }
+
+    fn pin(&mut self, pin: MassChange) {
+        self.pinned.push(pin.after.unwrap_or(Index::new(self.last)));
+        self.pins.push(pin);
     }
 
     /// Makes the calls. `pace` has the numbers of calls that the cuts take in turn.
@@ -174,7 +181,9 @@ impl Service {
     fn rest(&mut self) {
         while let Some(due_ms) = self.guard.review_ms() {
             self.now_ms = due_ms;
-            self.pins.extend(self.guard.review(SERVICE, self.terms(), &self.kept));
+            if let Some(pin) = self.guard.review(SERVICE, self.terms(), &self.kept) {
+                self.pin(pin);
+            }
         }
     }
 
@@ -206,23 +215,27 @@ fn copy(from: &'static str, to: &'static str, version: usize) -> Vec<Call> {
     names(version).map(|name| Call::Copy(from, to, name)).collect()
 }
 
-/// The calls that replace the version before this one in `live`.
-fn update(version: usize, keeps_backup: bool, copies: bool) -> Vec<Call> {
-    let mut calls = write("unpacked", version);
+/// The steps that replace the version before this one in `live`.
+fn update_steps(version: usize, keeps_backup: bool, copies: bool) -> Vec<Vec<Call>> {
+    let mut steps = vec![write("unpacked", version)];
     if keeps_backup {
-        calls.push(Call::MoveDirectory("live", "backup"));
+        steps.push(vec![Call::MoveDirectory("live", "backup")]);
     } else {
-        calls.extend(remove("live", version - 1));
+        steps.push(remove("live", version - 1));
     }
     if copies {
-        calls.extend([copy("unpacked", "live", version), remove("unpacked", version)].concat());
+        steps.extend([copy("unpacked", "live", version), remove("unpacked", version)]);
     } else {
-        calls.push(Call::MoveDirectory("unpacked", "live"));
+        steps.push(vec![Call::MoveDirectory("unpacked", "live")]);
     }
     if keeps_backup {
-        calls.extend(remove("backup", version - 1));
+        steps.push(remove("backup", version - 1));
     }
-    calls
+    steps
+}
+
+fn update(version: usize, keeps_backup: bool, copies: bool) -> Vec<Call> {
+    update_steps(version, keeps_backup, copies).concat()
 }
 
 fn pace() -> impl Strategy<Value = Vec<usize>> {
@@ -271,6 +284,26 @@ proptest! {
         }
         service.rest();
         prop_assert!(!service.pins.is_empty());
+    }
+
+    /// The deletions of the update must not make those of the wipe look usual, or the cut before it is not kept. Each
+    /// step ends with a cut, so that the update has the look of a mass deletion.
+    #[test]
+    fn a_wipe_right_after_an_update_pins_the_cut_just_before_it(
+        keeps_backup: bool,
+        copies: bool,
+        is_old: bool,
+        are_files_large: bool,
+        paces in [pace(), pace()],
+    ) {
+        let mut service = Service::with_files(is_old, are_files_large);
+        for step in update_steps(1, keeps_backup, copies) {
+            service.play(step, &paces[0]);
+        }
+        let whole = Index::new(service.last);
+        service.play(remove("live", 1), &paces[1]);
+        service.rest();
+        prop_assert_eq!(service.pinned.first(), Some(&whole));
     }
 
     #[test]

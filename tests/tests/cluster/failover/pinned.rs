@@ -153,7 +153,11 @@ fn the_update_of_a_large_plugin_pins_nothing_and_its_deletion_does() {
         &["mv plugins/shop backup; mv upgrade/shop plugins", "rm -r backup/shop"],
         &["mv plugins/shop backup", "mv upgrade/shop plugins", "rm -r backup/shop"],
         &["rm -r plugins/shop", "cp -r upgrade/shop plugins", "rm -r upgrade/shop"],
-        &["rm -r plugins/shop; cp -r upgrade/shop plugins", "rm -r upgrade/shop"],
+        &[
+            "rm -r plugins/shop; cp -r upgrade/shop plugins",
+            "rm -r upgrade/shop/?? upgrade/shop/[2-9]",
+            "rm -r upgrade/shop",
+        ],
     ];
     for (version, steps) in (2..).zip(updates) {
         work(&cluster, 0, &unpack("upgrade/shop", version));
@@ -163,6 +167,8 @@ fn the_update_of_a_large_plugin_pins_nothing_and_its_deletion_does() {
         }
     }
     let before = cluster.status(0).unwrap().applied_index;
+    // The first cut of the deletion has no more files than the last one of the update.
+    work(&cluster, 0, "rm -r plugins/shop/1");
     work(&cluster, 0, "rm -r plugins/shop");
     cluster.await_that("the pin", |it| !pins(it, 0).is_empty());
     let pinned = cluster.status(0).unwrap().writers.remove(0).pinned_cuts;
