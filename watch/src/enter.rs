@@ -238,11 +238,18 @@ impl Watcher {
         }
         lane.failure_count += 1;
         if at.is_some() || self.root() == Some(id) {
-            self.cannot_enter(at, dir.path().clone(), error, now);
+            // It may have been renamed since it was opened.
+            let path = self.tree.path(id).map_or_else(|| dir.path().clone(), |(_, path)| path);
+            self.cannot_enter(at, path, error, now);
         }
     }
 
     fn cannot_enter(&mut self, at: Option<Key>, dir: RelPath, error: &FolderError, now: Instant) {
+        // The report and the next try go by its name. After a rename neither applies, so it must be listed then.
+        let id = at.as_ref().and_then(|key| self.tree.child(key.dir, &key.name));
+        if let Some(node) = id.and_then(|id| self.tree.get_mut(id)) {
+            node.seen = 0;
+        }
         let errno = error.errno();
         if errno == Errno::XDEV {
             self.notices.met_mount(&dir);

@@ -38,7 +38,7 @@ pub(crate) struct DirNode {
     pub(crate) wd: Option<i32>,
     /// Its inode number, to recognise a reused watch descriptor.
     pub(crate) ino: u64,
-    /// The last walk of the whole folder that found it; 0 while a walk of a subtree has yet to.
+    /// The last walk of the whole folder that found it; 0 while a walk of a subtree has yet to, or after a failed listing.
     pub(crate) seen: u64,
 }
 

@@ -196,6 +196,15 @@ mod tests {
         assert!(!has_listed(&world.after(RETRY_EVERY), "d"), "once");
     }
 
+    #[test]
+    fn a_directory_that_could_not_be_listed_is_listed_when_it_is_renamed() {
+        let mut world = World::refusing(&["getdents64 folder/d/"]);
+        assert!(!has_listed(&world.after(Duration::ZERO), "d"));
+        world.all_succeeds();
+        world.fs.rename("folder/d", "folder/e").unwrap();
+        assert!(has_listed(&world.after(Duration::ZERO), "e"));
+    }
+
     /// A directory is removed while it is listed, and another one gets its name: no file is missed.
     #[test]
     fn a_directory_that_is_replaced_while_it_is_listed_is_not_unreadable() {
