@@ -35,14 +35,15 @@ pub const EDITIONS: &[Edition] = &[
     Edition { level: Level::SERVICES, since: Version(0, 5, 0), payload: 5, index: 12, ordinal: 0 },
     Edition { level: Level::DEFAULTS, since: Version(0, 6, 0), payload: 5, index: 13, ordinal: 0 },
     Edition { level: Level::UPKEEP, since: Version(0, 7, 0), payload: 5, index: 14, ordinal: 0 },
+    Edition { level: Level::SAFETY, since: Version(0, 8, 0), payload: 5, index: 15, ordinal: 0 },
     #[cfg(any(test, feature = "next-level"))]
-    Edition { level: TEST_LEVEL, since: Version(0, 250, 0), payload: 5, index: 15, ordinal: 1 },
+    Edition { level: TEST_LEVEL, since: Version(0, 250, 0), payload: 5, index: 16, ordinal: 1 },
 ];
 
 /// A level that no release has. It changes a format and a rule of each kind, so that tests can upgrade a cluster before
 /// the next version exists.
 #[cfg(any(test, feature = "next-level"))]
-pub const TEST_LEVEL: Level = Level::UPKEEP.next();
+pub const TEST_LEVEL: Level = Level::SAFETY.next();
 
 /// The newest level that this program supports.
 pub const NEWEST: Level = match EDITIONS {

@@ -24,6 +24,7 @@ pub(super) const KINDS: [&str; level::EDITIONS.len()] = [
     "a start at level 10",
     "a start at level 11",
     "a start at level 12",
+    "a start at level 13",
 ];
 
 /// The conditions of all hosts of a world. Chances are per thousand.
