@@ -15,7 +15,7 @@ use pickbox_raft::{Parts, api};
 use pickbox_store::checksums::Checksums;
 use pickbox_store::contents::ContentCommand;
 use pickbox_store::engine::ports::WatchRequest;
-use pickbox_store::engine::{Channels, ENGINE_TAG, Engine, Reached, Taken};
+use pickbox_store::engine::{Channels, ENGINE_TAG, Engine, Fatal, Reached, Taken};
 use pickbox_store::syncer;
 use pickbox_support::clock;
 use pickbox_types::alert_board::BoardChange;
@@ -140,6 +140,7 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
     let mirrors = spawn_mirrors(threads, &parts, &requests, owners)?;
     let Parts { consensus, log_writer, gate, bulk, .. } = parts;
     let again = Arc::clone(&state_loss.lost);
+    let adopts = Arc::clone(&again);
     threads.start("consensus", move || log_failure(consensus.run(), &state_loss))?;
     threads.start("log-writer", move || {
         log_writer.run_on_disk();
@@ -155,8 +156,13 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
         Some(error.to_string())
     })?;
     let (engine, channels) = channels;
-    threads
-        .start("apply", move || engine.run(&channels).err().map(|error| store_failure(&error)))?;
+    threads.start("apply", move || {
+        let error = engine.run(&channels).err()?;
+        if matches!(error, Fatal::FolderWentBack) {
+            adopts.store(true, Ordering::Release);
+        }
+        Some(store_failure(&error))
+    })?;
     let member_requests = spawn_members(threads, own, mirrors)?;
     startup_admin.hand_over_to(DaemonNode {
         checksums: Checksums::new(requests.clone()),

@@ -23,6 +23,18 @@ pub(crate) fn check_file(file: &File, content: ContentId) -> io::Result<CheckedF
     Ok(CheckedFile { size, mismatch: check.finish().err() })
 }
 
+/// Whether the first `size` bytes of a file are a content.
+pub(crate) fn begins_with(file: &File, content: ContentId, size: u64) -> io::Result<bool> {
+    let mut check = ContentCheck::new(content);
+    let mut buffer = vec![0; PIECE_BYTES];
+    for offset in (0..size).step_by(PIECE_BYTES) {
+        buffer.truncate(usize::try_from(size - offset).unwrap_or(PIECE_BYTES));
+        file.read_exact_at(&mut buffer, offset)?;
+        check.update(&buffer);
+    }
+    Ok(check.finish().is_ok())
+}
+
 /// The SHA-256 and the size of a file, to name it as a new content.
 ///
 /// # Errors

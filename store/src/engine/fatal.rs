@@ -32,8 +32,8 @@ pub enum Fatal {
     FolderMismatch(FolderMismatch),
     /// The mark of the folder cannot be read, so it is unknown which folder this is; nothing was changed.
     MarkUnreadable(Errno),
-    /// The folder's file system was rolled back during this run. Its old versions would look like edits. The next start
-    /// recognises them as old, and replaces them.
+    /// The folder's file system was rolled back during this run, or is older than a cut that this node has sent. Its old
+    /// versions would look like edits. The next start recognises them as old, and replaces them.
     FolderWentBack,
 }
 
@@ -93,7 +93,7 @@ impl fmt::Display for Fatal {
             Self::Worker(why) => write!(f, "a worker thread stopped: {why}"),
             Self::FolderMismatch(why) => write!(f, "wrong folder: {why}"),
             Self::FolderWentBack => f.write_str(
-                "the folder's file system was rolled back to a snapshot. Start pickboxd again, and it \
+                "the folder's file system was rolled back to a snapshot. The next start of pickboxd \
                  brings the folder up to date from the other hosts",
             ),
             Self::MarkUnreadable(errno) => write!(

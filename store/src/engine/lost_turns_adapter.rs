@@ -92,6 +92,7 @@ impl Engine {
                     );
                 }
             }
+            self.compare_lost_turn(&directory)?;
             // The checkpoint syncs the kept files. It also keeps a restart from applying the takeover again, when the
             // directory is no longer as the service left it.
             self.lifecycle.unsynced.insert_all();

@@ -155,7 +155,8 @@ impl Engine {
         // which was this node's own, has such leftovers. In any other, a file that the log lacks is an edit.
         // `has_adopted` says that all of them are compared. `Vouch` is allowed as soon as the scan has ended, while
         // large files may still be hashed.
-        let has_unknown_files = self.adopts_former() && !self.has_adopted();
+        let has_unknown_files =
+            (self.adopts_former() && !self.has_adopted()) || self.has_leftovers_of_services()?;
         Ok(FolderProgress {
             placed: self.placed_index(),
             blocked: blocked.into_iter().filter_map(|id| Some((self.lacks_since(id)?, id))).min(),

@@ -171,8 +171,8 @@ pub(in crate::engine) fn check(
     let standing = match (judge(known, &mark, stat), options.folder) {
         // A new index has no rows and no stamp that the folder could be older than.
         (Ok(()), _) if known.is_none() => Standing::First,
-        // The index is newer than the folder's file system. A snapshot that takes both back passes: its rows fit its
-        // files.
+        // The index is newer than the folder's file system. A snapshot that takes both back passes, unless the last run
+        // has found a later cut of this node in the log.
         (Ok(()), _) if stamp::has_gone_back(index, state)? => {
             log::warn!(
                 "event=folder_went_back action=\"the folder is brought up to date from the other hosts\""

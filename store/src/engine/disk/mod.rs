@@ -4,6 +4,7 @@
 //!
 //! - `folder_identity` checks at the start that it is the one of the last run.
 //! - `stamp` checks that it has not gone back in time.
+//! - `sent_mark` shows whether it has all that this node has sent, and `sent_mark_adapter` acts on that.
 //! - `root` stops replication while it is gone.
 //! - `folder_mode` makes a new node's folder as private as the others'.
 //!
@@ -49,6 +50,8 @@ pub(super) mod long_lists;
 mod looks;
 pub(super) mod owners;
 mod root;
+mod sent_mark;
+mod sent_mark_adapter;
 mod shortage;
 mod space;
 pub(super) mod stamp;
@@ -70,6 +73,7 @@ use self::directory_notes::DirectoryNotes;
 use self::folder_identity::Standing;
 use self::former_times::FormerTimes;
 use self::owners::Owners;
+use self::sent_mark::SentMark;
 use self::space::Space;
 use self::state_dir::StateDir;
 use crate::contents::history::HistoryStore;
@@ -101,6 +105,8 @@ pub(super) struct DiskState {
     /// The extended attribute with cluster and node by which a start recognises the folder, if the file system keeps
     /// it. Each checkpoint sets it again if a tool has removed it.
     mark: Option<String>,
+    /// What this disk remembers of the node's proposals. `None` until the first run on it has replayed the log.
+    sent: Option<SentMark>,
     pub(super) owners: Owners,
     /// The rows that wait for the name service.
     pub(super) unnamed: UnnamedRows,
@@ -156,6 +162,7 @@ impl DiskState {
             former_times: FormerTimes::default(),
             standing,
             mark,
+            sent: None,
             owners,
             unnamed: UnnamedRows::default(),
             long_lists: BTreeSet::new(),

@@ -14,6 +14,7 @@ use pickbox_types::stat::Stat;
 use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
 
+use crate::engine::disk::sent_mark::SentMark;
 use crate::engine::disk::state_dir::{StateDir, files_called};
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::meta_of;
@@ -22,6 +23,8 @@ use crate::index::IndexDb;
 
 /// The row of the engine's table with the last [`StampNote`].
 const STAMP_ROW: &str = "stamp";
+/// The row with a copy of that note, which only releases write that keep a [sent mark](super::sent_mark).
+const COPY_ROW: &str = "stamp-with-sent-mark";
 const PREFIX: &str = "stamp.";
 
 /// A stamp on the disk.
@@ -100,17 +103,26 @@ fn advance(dir: &Dir, at_least: u64) -> Result<StampNote, FolderError> {
     Ok(StampNote { stamp, directory: dir.stat_self()? })
 }
 
-/// Whether the folder's file system is older than the index, and other members can bring it up to date. The only member
+/// Whether the folder's file system is older than the index or the log, and other members can bring it up to date. The only member
 /// of a cluster has lost the newer files with the disk, so its folder is what counts.
 pub(in crate::engine) fn has_gone_back(index: &IndexDb, state: &StateDir) -> Result<bool, Fatal> {
     let Some(note) = StampNote::load(index)? else { return Ok(false) };
     // It has staging, from which files are renamed into the folder. So it is on the folder's mount, wherever the index
     // is.
     let dir = state.work_dir()?;
+    // The index may have gone back along with the folder. The last run has then found that out from the log.
+    if SentMark::load(&dir)?.is_some_and(|mark| mark.has_gone_back()) {
+        return Ok(true);
+    }
     // A folder that went back is *adopted*: its rows are dropped, and old versions are replaced by the log's. The only
     // member would then wait for newer contents that no host has.
     Ok(index.members().servers().count() != 1
         && note.is_later_than(&dir.stat_self()?, &stamps_in(&dir)?))
+}
+
+/// Whether the last run kept a sent mark. Each start advances the stamp, so the two rows differ after an older release.
+pub(super) fn is_with_sent_mark(index: &IndexDb) -> Result<bool, Fatal> {
+    Ok(meta_of(index, COPY_ROW)? == meta_of(index, STAMP_ROW)?)
 }
 
 impl Engine {
@@ -133,7 +145,8 @@ impl Engine {
         let at_least = next.max(self.wall_now_ms());
         match self.disk.state.work_dir().and_then(|dir| advance(&dir, at_least)) {
             Ok(note) => {
-                self.set_meta(STAMP_ROW, &postcard::to_vec(&note).map_err(|_| Fatal::Encode)?)
+                let bytes = postcard::to_vec(&note).map_err(|_| Fatal::Encode)?;
+                [STAMP_ROW, COPY_ROW].into_iter().try_for_each(|row| self.set_meta(row, &bytes))
             }
             Err(error) => {
                 // The index keeps its former note, so it is not ahead of the disk.

@@ -57,6 +57,10 @@ impl Engine {
                 change,
                 effects: Effects { outcomes, touched, timed, pruned, .. },
             } => {
+                if origin == self.me {
+                    // This comes first, since it ends the run on a disk that went back.
+                    self.follow_sent_mark(entry, &change)?;
+                }
                 self.follow_settings(&outcomes)?;
                 if origin == self.me {
                     // The large contents of a client's transaction are not in the folder, and must be kept until they

@@ -129,11 +129,11 @@ impl Engine {
     pub(in crate::engine) fn begin_checkpoint(&mut self) -> Result<Option<SyncJob>, Fatal> {
         // A tool such as `rsync -X` may have removed the attribute by which the next start recognises the folder.
         self.keep_mark();
-        // These notes list the versions that this node had sent before a power outage made its rows forget them. They
-        // serve only the repair of that outage; a later one gets its own from the entries that it replays.
+        // These notes serve only the repair of a power outage. A later one gets its own from the entries that it replays.
         if self.lifecycle.outage.is_none() {
             self.lifecycle.own_writes.clear();
         }
+        self.end_lost_directories()?;
         if let Err(error) = self.put_incoming_aside() {
             if self.may_log() {
                 log::error!("event=checkpoint_failed error=\"{error}\"");
@@ -148,7 +148,8 @@ impl Engine {
         // next start would send outdated files as edits.
         self.lifecycle.checkpoint.settles_outage =
             self.lifecycle.outage.is_some() && self.is_outage_settled()?;
-        self.lifecycle.checkpoint.ends_adoption = self.conclude_adoption()?;
+        self.lifecycle.checkpoint.ends_adoption =
+            !self.has_leftovers_of_services()? && self.conclude_adoption()?;
         self.lifecycle.bytes_since_checkpoint = 0;
         // A sync that did not end does not count. This happens when the node stops.
         let under_way = std::mem::take(&mut self.lifecycle.checkpoint.syncing);
@@ -259,6 +260,7 @@ impl Engine {
             self.lifecycle.outage = None;
             self.lifecycle.outage_span = None;
             self.lifecycle.unfound.clear();
+            self.lifecycle.first_look.end();
         } else if let Some(Outage { time, .. }) = self.lifecycle.outage {
             // Changes of checked files are edits again, even while other files are still suspect. With `since: None`,
             // the next start searches for no further suspects, and takes only `left`.

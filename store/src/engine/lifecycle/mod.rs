@@ -17,7 +17,8 @@
 //! | `outage_matching` | recognises entries from the log whose rows an outage has lost |
 //! | `outage_evidence`, `outage_verdict` | tell damage from a user's edit |
 //! | `outage_quarantine` | sorts out what an outage left in quarantine |
-//! | `own_writes` | finds the versions that this node sent just before an outage |
+//! | `own_writes`, `own_verdict` | judge a file against the version that this node sent just before an outage |
+//! | `first_look` | reads recently changed files before programs save them again |
 //! | `checkpoint`, `checkpoint_state` | make the index and the files durable |
 //! | `second_copy` | beside a witness, knows whether the contents that the other server committed alone are synced here |
 //! | `kept_log` | decides which entries the log may drop |
@@ -35,6 +36,7 @@ mod existing_files;
 mod file_recovery;
 mod filling;
 mod first_files;
+mod first_look;
 mod kept_log;
 pub(super) mod lost;
 pub(super) mod open_index;
@@ -46,6 +48,7 @@ mod outage_quarantine;
 mod outage_recovery;
 mod outage_scan;
 mod outage_verdict;
+mod own_verdict;
 mod own_writes;
 mod racy;
 mod racy_files;
@@ -58,13 +61,16 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::record::FileId;
+use pickbox_types::stat::Stat;
 use pickbox_types::time::Time;
 
 use self::adoption::Adoption;
 use self::catchup::StateTransfer;
 use self::checkpoint_state::{CheckpointState, Unsynced};
+use self::first_look::FirstLook;
 use self::kept_log::KeptLog;
 use self::outage::Outage;
+use self::own_writes::OwnWrites;
 use self::racy_files::{ExplainedChanges, RacyFiles};
 use self::second_copy::SecondCopy;
 use crate::contents::Ticket;
@@ -112,8 +118,10 @@ pub(super) struct Lifecycle {
 
     /// Files that a power outage may have damaged.
     pub(super) suspects: BTreeSet<FileId>,
-    /// The last entry in which this node has sent each file, where a power outage has made it forget that.
-    own_writes: BTreeMap<FileId, Index>,
+    /// What is known of the files that this node sent just before it.
+    pub(super) own_writes: OwnWrites,
+    /// What recently changed files had at the start after it.
+    pub(super) first_look: FirstLook,
     /// Files that may have changed unseen at the end of the last run.
     pub(super) racy: RacyFiles,
     /// Files whose last change was surely no write, so that the next run need not read them again.
@@ -148,5 +156,10 @@ pub(super) struct Lifecycle {
 impl Lifecycle {
     pub(super) fn new(adoption: Option<Adoption>) -> Self {
         Self { adoption, ..Self::default() }
+    }
+
+    /// Whether a file was made before the adoption began, even if it has changed since.
+    pub(super) fn predates_adoption(&self, stat: &Stat) -> bool {
+        self.adoption.as_ref().is_some_and(|adoption| adoption.was_there(stat))
     }
 }

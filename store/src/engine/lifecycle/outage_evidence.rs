@@ -114,15 +114,7 @@ impl Engine {
                 .is_some_and(|now| now.made() <= over && now.attributes.mtime == mtime)
             || versions.iter().any(|old| old.made <= over && old.attributes.mtime == mtime)
             || self.is_former_occupant(seen)?;
-        // A version that was replaced up to the last checkpoint cannot come back: its successor is synced. A file with
-        // its bytes is a user's copy.
-        let has_former_bytes = self.lifecycle.outage_span.is_some_and(|span| {
-            versions.iter().any(|old| {
-                Some(&old.body) == seen.body.as_ref()
-                    && old.made <= over
-                    && old.key.index > span.since
-            })
-        });
+        let has_former_bytes = self.has_former_bytes(seen, file)?;
         // Empty files are a case of their own: an outage can leave a fresh save empty under its new time.
         let is_empty = matches!(seen.body, Some(Body::File { size: 0, .. }));
         Ok(match (is_empty, has_old_time) {
@@ -135,6 +127,14 @@ impl Engine {
             (true, false) => Difference::Emptied(mtime),
             (true, true) => Difference::EmptyWithOldTime,
         })
+    }
+
+    /// Whether a file has the bytes of a version that the outage may have uncovered. One that was replaced up to the last
+    /// checkpoint cannot come back: its successor is synced. A file with its bytes is a user's copy.
+    pub(super) fn has_former_bytes(&self, seen: &Seen, file: FileId) -> Result<bool, Fatal> {
+        let Some(span) = self.lifecycle.outage_span else { return Ok(false) };
+        let versions = self.versions_in(span, &HistoryFilter::File(file))?;
+        Ok(versions.iter().any(|old| Some(&old.body) == seen.body.as_ref()))
     }
 
     /// Whether a file has another place or other attributes than its base, under the same modification time. With the

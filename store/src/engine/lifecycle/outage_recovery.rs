@@ -17,6 +17,7 @@ use pickbox_types::time::Time;
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::was_there;
+use crate::engine::lifecycle::first_look::FirstLook;
 use crate::engine::lifecycle::outage::Outage;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::row_view::Actual;
@@ -53,6 +54,9 @@ impl Engine {
             let first = self.outage_floor()?.map_or(floor, |earlier| earlier.min(floor));
             self.set_outage_entry(OUTAGE_FLOOR, first, time)?;
             let former = self.lifecycle.outage.take();
+            if former.is_none() {
+                self.lifecycle.own_writes.trust_former_rows();
+            }
             let earlier = former.as_ref().and_then(|former| former.since);
             let since = Some(earlier.map_or(floor, |earlier| earlier.min(floor)));
             let left = former.map_or_else(Vec::new, |former| former.left);
@@ -69,7 +73,18 @@ impl Engine {
             let since = since.map_or(String::from("-"), |since| since.to_string());
             log::warn!("event=power_cut changed_since={since} left={}", left.len());
         }
+        self.begin_first_look()?;
         self.set_meta("mark", now.as_bytes())
+    }
+
+    /// Begins to read the files that an open outage may have damaged, before programs save them again.
+    fn begin_first_look(&mut self) -> Result<(), Fatal> {
+        let Some(detected) = self.lifecycle.outage_time else { return Ok(()) };
+        let last_write = self.outage_times(detected)?.last_write;
+        let folder = self.disk.folder.reopen()?;
+        self.lifecycle.first_look =
+            FirstLook::begin(folder, last_write, |work| self.in_background(work));
+        Ok(())
     }
 
     /// Forgets all outages, because the folder is adopted: each file is compared with the log, which covers any damage.
@@ -176,12 +191,13 @@ impl Engine {
 
     /// Makes a file suspect. Its row forgets the content, so that the file is read again although its times are
     /// unchanged.
-    pub(super) fn mark_suspect(&mut self, id: FileId) -> Result<(), Fatal> {
+    pub(in crate::engine) fn mark_suspect(&mut self, id: FileId) -> Result<(), Fatal> {
         if !self.lifecycle.suspects.insert(id) {
             return Ok(());
         }
         let Some(local) = self.row_of(id)? else { return Ok(()) };
         let Some(mut row) = self.row(local)? else { return Ok(()) };
+        self.lifecycle.own_writes.note_unsent(&row);
         if let Some(seen) = &mut row.seen {
             // Links and directories too: if the outage removed one, it must not count as deleted.
             seen.body = None;

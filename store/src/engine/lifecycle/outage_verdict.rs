@@ -155,7 +155,7 @@ impl OutageTimes {
         is_since(stat.btime) || (was_last_written && is_since(stat.ctime))
     }
 
-    fn has_rebooted(self) -> bool {
+    pub(super) fn has_rebooted(self) -> bool {
         self.boot.is_some_and(|boot| self.last_write < boot)
     }
 

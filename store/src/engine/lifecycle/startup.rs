@@ -49,6 +49,7 @@ use crate::engine::scrub::Scrubs;
 use crate::engine::sightings::Sightings;
 use crate::engine::sightings::ignoring::Lost;
 use crate::engine::state::Engine;
+use crate::engine::writers::Writers;
 use crate::index::IndexDb;
 use crate::placed::journal::{Replay, replay};
 use crate::placed::{LocalId, Placed};
@@ -94,6 +95,8 @@ impl Engine {
         if standing == Standing::Anew {
             engine.forget_former_disk()?;
         }
+        // Only now may the mark go: it can be all that said that the folder went back.
+        engine.load_sent_mark(standing)?;
         // A node that lost its state has lost its *pins*, which keep files on this host after their ignore rule is
         // gone. Such files must not be sent as new ones. With `--discard-local`, a person has decided about the files
         // that the log does not have. The pins are in the state directory, so only a new index (`First`) can mean that
@@ -162,7 +165,7 @@ impl Engine {
             ending: EndingSnapshots::default(),
             lifecycle: Lifecycle::new(adoption::under_way(&index)?),
             databases: Databases::default(),
-            writers: crate::engine::writers::Writers::default(),
+            writers: Writers::load(&index)?,
             lags: crate::engine::lag::Lags::default(),
             lost_turns: crate::engine::lost_turns::LostTurns::default(),
             stranded_services: crate::engine::whole_cuts::StrandedServices::new(),
@@ -349,6 +352,7 @@ impl Engine {
             former.rows.iter().flatten().for_each(|row| self.pending.land(row.id));
             self.note_flight(None);
         }
+        self.begin_sent_mark();
         self.step_cuts(CutEvent::ServicesChanged)?;
         self.check_versions_after_outage();
         self.begin_scan_after_outage()?;
@@ -368,6 +372,7 @@ impl Engine {
         top: &RelPath,
         complete: bool,
     ) -> Result<(), Fatal> {
+        self.writers.lost.note_walk(top);
         // A walk of one directory says nothing about the rest. `is_live` is only defensive: no sighting is read while
         // the log is being replayed.
         if !top.is_root() || !self.is_live() {

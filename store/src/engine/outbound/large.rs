@@ -175,6 +175,8 @@ impl Engine {
         // `has_found_edit` says that the hash is not one that the log explains.
         if self.is_hashed_locally(ticket)
             && self.fence_around(&row)?.is_none()
+            // Such a file is set aside too.
+            && !self.is_leftover_of_service(id, &row)?
             && self.has_found_edit(id, &row, &body)?
         {
             // An edit after all. It may be half written, so it goes the usual way, which begins with the check for

@@ -443,6 +443,7 @@ impl Engine {
         // If this node misses the entry of the proposal, it looks for its effects only after this index.
         let after = self.index.position().index;
         let in_flight = InFlight { proposal: proposal.clone(), flights, since_us, sent_us, after };
+        self.mark_as_sent(&change, &in_flight)?;
         self.note_flight(Some(&in_flight));
         self.outbound.in_flight = Some(in_flight);
         self.outbound.sent_ms = self.clock.now_ms;

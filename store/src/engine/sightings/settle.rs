@@ -139,8 +139,8 @@ impl Engine {
         // The daemon died between writing a version into a database and writing the row.
         self.adopt_written_version(id, row)?;
         // The file builds on a version that this node has sent itself, but a power outage has cost the row that base.
-        // The edit would be a conflict with its own predecessor.
-        self.adopt_own_write(id, row)
+        // The edit would be a conflict with its own predecessor. Or the outage has left less than that version.
+        self.judge_own_write(id, row)
     }
 
     /// Gives a new row the version in the log that it comes from, unless a user made the file.

@@ -319,6 +319,7 @@ impl Fleet {
             newest: host.newest,
         };
         let mut engine = Engine::open(options, index)?;
+        engine.lifecycle.first_look.wait();
         if let Some(accounts) = &host.accounts {
             let accounts: Vec<_> = accounts.iter().map(|(name, id)| (name.as_str(), *id)).collect();
             engine.disk.owners.accounts = Accounts::fake(&accounts);
@@ -469,7 +470,14 @@ impl Fleet {
         if !self.hosts[at].is_up() {
             return;
         }
-        self.hosts[at].engine().event(event).unwrap();
+        match self.hosts[at].engine().event(event) {
+            // The daemon starts over.
+            Err(Fatal::FolderWentBack) => {
+                self.kill(at);
+                self.start(at);
+            }
+            other => other.unwrap(),
+        }
         self.make_pass(at);
     }
 

@@ -46,6 +46,7 @@ mod mistaken_identity;
 mod needed_files;
 mod nowhere;
 mod offers;
+mod old_disks;
 mod old_folders;
 mod own_proposals;
 mod owners;

@@ -82,10 +82,10 @@ fn what_users_wrote_among_it_is_sent_unless_it_was_ignored() {
 }
 
 /// Seed 20270108721: a save in place kept its time and lost its bytes, and no version has that time. Once a checkpoint
-/// has synced a later version, only a user can have brought the former bytes back.
+/// has synced a later version, only a user can have brought the former bytes back, so they are set aside.
 #[test]
 fn former_bytes_under_a_new_time_do_not_replace_an_unsynced_version() {
-    for (is_synced, wanted) in [(false, "newer"), (true, "older")] {
+    for is_synced in [false, true] {
         let mut fleet = Fleet::of(2, NEWEST);
         fleet.raise(0);
         share(&mut fleet, 1, "f", "older");
@@ -104,7 +104,8 @@ fn former_bytes_under_a_new_time_do_not_replace_an_unsynced_version() {
         fleet.start(1);
         fleet.converge();
         fleet.assert_same();
-        assert_eq!(fleet.hosts[0].read("f"), wanted);
+        assert_eq!(fleet.hosts[0].read("f"), "newer");
+        assert_eq!(fleet.hosts[1].engine().set_aside_alarm().is_some(), is_synced);
         assert_eq!(fleet.hosts[0].tree().len(), 1);
     }
 }

@@ -65,6 +65,8 @@ impl Site {
         fleet.ask(WRITER, Query::ChangeRules(claim));
         fleet.converge();
         fleet.stop(WRITER);
+        // Its sent mark would lack the cuts that the test writes in its name.
+        fs::remove_file(fleet.hosts[WRITER].state().join("sent")).unwrap();
         let mut site = Self { fleet, token };
         site.report(TurnReport::Cuts(CutMode::On));
         site

@@ -55,6 +55,8 @@ fn a_writer_does_not_conflict_with_a_version_that_a_power_cut_made_it_forget() {
     share(&mut fleet, 0, "app/f", "sent");
     share(&mut fleet, 0, "app/new", "sent");
     fleet.kill(0);
+    // The sent mark is synced.
+    fs::copy(state.join("sent"), saved.join("sent")).unwrap();
     fs::remove_dir_all(&state).unwrap();
     fs::rename(&saved, &state).unwrap();
     for path in ["app/f", "app/new"] {

@@ -5,6 +5,9 @@
 //!
 //! - `put_back` takes local changes back.
 //! - `set_aside` keeps their bytes.
+//! - `lost_directories` knows where such a change may be a lost write of a service.
+//!
+//! Where this host is the writer, `old_disk` finds the files that get the same treatment.
 //!
 //! In a directory of this node:
 //!
@@ -21,7 +24,9 @@
 mod commit_order;
 mod coverage;
 mod last_changes;
+mod lost_directories;
 mod needed_files;
+mod old_disk;
 mod put_back;
 mod reused_names;
 mod service_requests;
@@ -31,6 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::commit_order::CommitOrder;
 use self::last_changes::LastChanges;
+use self::lost_directories::LostDirectories;
 use self::needed_files::NeededFiles;
 use self::reused_names::ReusedNames;
 use self::set_aside::OpenSet;
@@ -42,6 +48,7 @@ use pickbox_types::writers::{Fence, Fences, Reach};
 use crate::engine::cuts::CutEvent;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
+use crate::index::IndexDb;
 use crate::placed::LocalId;
 
 /// The directories that have a writer, as this node sees them.
@@ -61,6 +68,8 @@ pub(super) struct Writers {
     busy_databases: BTreeSet<LocalId>,
     /// The directory in which the next change is set aside.
     set: Option<OpenSet>,
+    /// The directories of lost turns whose files are not all compared yet.
+    pub(super) lost: LostDirectories,
     order: CommitOrder,
     needed: NeededFiles,
     reused: ReusedNames,
@@ -68,6 +77,10 @@ pub(super) struct Writers {
 }
 
 impl Writers {
+    pub(super) fn load(index: &IndexDb) -> Result<Self, Fatal> {
+        Ok(Self { lost: LostDirectories::load(index)?, ..Self::default() })
+    }
+
     /// Notes that the log has refused the change of a row.
     pub(super) fn refuse(&mut self, id: LocalId, fence: Fence) {
         self.refused.insert(id, fence);
@@ -76,6 +89,11 @@ impl Writers {
     /// Whether this node is the writer of a directory.
     pub(super) fn is_own(&self, directory: &RelPath) -> bool {
         self.own.contains(directory)
+    }
+
+    /// Whether a path is in a directory of this node.
+    pub(super) fn is_in_own(&self, path: &RelPath) -> bool {
+        self.own.iter().any(|directory| path.is_within(directory))
     }
 
     /// Whether changes in a writer's directory were set aside, and no flush above it has failed for that yet.

@@ -1,4 +1,5 @@
-//! Takes back the changes of this disk in a directory of another writer (a *fence*), which the log would refuse.
+//! Takes back the changes of this disk in a directory of another writer (a *fence*), which the log would refuse. The
+//! same is done with the files of a disk that may be older than what this host has sent.
 //!
 //! The changed file is *set aside* first: it is kept outside the folder. Then its row gets a base that equals the disk,
 //! so the comparison finds the log ahead, and placing does the rest with all its care for open files and databases.
@@ -12,7 +13,7 @@ use pickbox_types::requests::Answer;
 use pickbox_types::sqlite::state::Programs;
 use pickbox_types::writers::{Fence, Reach};
 
-use super::set_aside::KEPT_WHEN_CLOSED;
+use super::set_aside::{Cause, KEPT_WHEN_CLOSED};
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::sightings::LOOK_MS;
@@ -95,7 +96,8 @@ impl Engine {
         }
     }
 
-    /// Takes the change of a row back if another node is its writer. Returns whether that is so, even if the work has
+    /// Takes the change of a row back if another node is its writer, or if it is of an old disk. Returns whether that is
+    /// so, even if the work has
     /// to wait: the caller must then not send the change.
     pub(in crate::engine) fn put_back(
         &mut self,
@@ -115,7 +117,12 @@ impl Engine {
         // The log also refuses changes that cross a fence only by their effects, such as an edit that makes a deleted
         // parent directory again. This node cannot foresee that. Without `refused`, such a change would be proposed
         // again and again. If the work is delayed below, the change is proposed and refused once more.
-        let Some(fence) = self.crossed_by(row, decision)?.or(refused) else { return Ok(false) };
+        let cause = match self.crossed_by(row, decision)?.or(refused) {
+            Some(fence) => Cause::OtherWriter(fence),
+            None if self.lifecycle.own_writes.is_doubtful(id) => Cause::OldDisk,
+            None if self.is_leftover_of_service(id, row)? => Cause::OldDisk,
+            None => return Ok(false),
+        };
 
         if row.seen.is_some() && self.abandoned_by(row)?.is_some() {
             // A directory above it has left its place (`abandoned_by`), so the row's path no longer leads to the file,
@@ -123,13 +130,7 @@ impl Engine {
             // elsewhere, or counts as deleted. A deleted row has no file to find.
             return self.check_directory_of(id).map(|()| true);
         }
-        // Damage from a power outage (`suspect`) is no user's change, and is just repaired, without an alarm. But
-        // commits in a write-ahead log leave the time of their database alone, so they look like such damage. A
-        // database that may have side files is therefore set aside, or the repair would lose those commits.
-        if let Some(file) = self.suspect(row)?
-            && !Found::from(self.dir(row.parent))
-                .may_be(|dir| !self.side_files_of(dir, &row.name).is_empty())
-        {
+        if let Some(file) = self.mere_damage(id, row, &cause)? {
             return self.recover(id, row.clone(), file).map(|()| true);
         }
         let actual = self.actual(row)?.known();
@@ -156,9 +157,9 @@ impl Engine {
             Some(PutBackDelay::Halted)
         } else if is_half_patched.is_none() {
             Some(PutBackDelay::AuthorUnknown)
-        } else if is_by_user && has_bytes && self.is_busy_database(id, row, &fence)? {
+        } else if is_by_user && has_bytes && self.is_busy_database(id, row, &cause)? {
             Some(PutBackDelay::BusyDatabase)
-        } else if is_by_user && !self.set_aside_row(id, row, what, has_bytes)? {
+        } else if is_by_user && !self.set_aside_row(id, row, &cause, what, has_bytes)? {
             Some(PutBackDelay::NotKept)
         } else {
             None
@@ -169,8 +170,9 @@ impl Engine {
             return Ok(true);
         }
         self.writers.busy_databases.remove(&id);
+        self.end_doubt(id);
         if is_by_user {
-            self.report_set_aside(&fence);
+            self.report_set_aside(&cause);
         }
         // A change that is taken back needs no approval, so it leaves any hold. `hold: None` below does the same for
         // the row.
@@ -186,6 +188,30 @@ impl Engine {
         self.settle(id).map(|()| true)
     }
 
+    /// The file of the log that a row was before a power outage damaged it, if that is no user's change, and is just
+    /// repaired without an alarm.
+    fn mere_damage(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+        cause: &Cause,
+    ) -> Result<Option<FileId>, Fatal> {
+        // Such a file is judged already. It has to stay a suspect until it is kept, or it would be sent after a delay.
+        if matches!(cause, Cause::OldDisk) {
+            return Ok(None);
+        }
+        let Some(file) = self.suspect(row)? else { return Ok(None) };
+        // Commits in a write-ahead log leave the time of their database alone, so they look like damage. A database that
+        // may have side files is therefore set aside, or the repair would lose those commits.
+        let has_side_files = Found::from(self.dir(row.parent))
+            .may_be(|dir| !self.side_files_of(dir, &row.name).is_empty());
+        // In a lost turn, so does any commit that was synced by `fdatasync`.
+        let body = row.seen.as_ref().and_then(|seen| seen.body.clone());
+        let has_other_bytes = self.index.record(file)?.map(|record| record.body) != body;
+        let may_be_lost_write = has_other_bytes && self.is_of_lost_turn(id, row)?;
+        Ok((!has_side_files && !may_be_lost_write).then_some(file))
+    }
+
     /// Whether a row is a database that cannot be kept yet, which is reported once. A kept journal would be out of date
     /// after the next commit. And keeping makes a hard link, but the daemon does not roll back a database with two
     /// names, so a journal that the program leaves would block it.
@@ -193,7 +219,7 @@ impl Engine {
         &mut self,
         id: LocalId,
         row: &Placed,
-        fence: &Fence,
+        cause: &Cause,
     ) -> Result<bool, Fatal> {
         let found = self.open_database(row);
         // A file that cannot be examined may be a database, so it waits too.
@@ -208,8 +234,8 @@ impl Engine {
         // reports it.
         if self.writers.busy_databases.insert(id) {
             // This only adds a line to the list, so a failure loses no bytes.
-            self.set_aside_row(id, row, KEPT_WHEN_CLOSED, false)?;
-            self.report_set_aside(fence);
+            self.set_aside_row(id, row, cause, KEPT_WHEN_CLOSED, false)?;
+            self.report_set_aside(cause);
         }
         Ok(true)
     }
@@ -229,17 +255,18 @@ impl Engine {
             return Ok(false);
         }
         self.pending.unqueue(id);
+        let cause = Cause::OtherWriter(fence);
         let mut row = row.clone();
         // Until its content is known and the disk has kept it, the file stays in quarantine as an edit, since it may be
         // the only copy. The test of the base is only defensive: the sweep calls this only for a file that differs from
         // its base.
         if let Some(body) = row.seen.as_ref().and_then(|seen| seen.body.clone())
-            && self.set_aside_row(id, &row, "changed", true)?
+            && self.set_aside_row(id, &row, &cause, "changed", true)?
             && let Some(base) = &mut row.base
         {
             // The edit is kept, so the file counts as unedited now and can leave the quarantine.
             base.view.body = body;
-            self.report_set_aside(&fence);
+            self.report_set_aside(&cause);
             self.set_row(id, Some(&row))?;
         }
         Ok(true)
@@ -248,7 +275,9 @@ impl Engine {
     /// Fails the flushes that may have been waiting for the change, since their success would claim that it is
     /// replicated. If none of them was of a path above the writer's directory, the next flush of such a path fails too.
     /// Its client would otherwise never learn of the loss.
-    fn report_set_aside(&mut self, fence: &Fence) {
+    fn report_set_aside(&mut self, cause: &Cause) {
+        // What an old disk has is from before this run, so no client of it is waiting for that. The problem reports it.
+        let Cause::OtherWriter(fence) = cause else { return };
         let answer = self.set_aside_answer(&fence.path);
         if !self.clients.barriers.flushes.give_up_at(&fence.path, &answer) {
             self.writers.unreported.insert(fence.path.clone());

@@ -1,5 +1,6 @@
 //! Keeps what this host has written in a directory of another writer, in `discarded/writer/TIME/`, before the cluster's
-//! versions replace it. It may be the only copy, as after a takeover.
+//! versions replace it. It may be the only copy, as after a takeover. The files of a disk that came back with less than
+//! this host had sent are kept in the same way.
 //!
 //! Such a *set* has the list `changes`, and the files below `files/` at their paths. A file gets a second name there
 //! while it is still in the folder, so it is kept at once whatever its size, and a database has its log beside it.
@@ -15,6 +16,7 @@ use pickbox_types::problem_kind::ProblemKind;
 use pickbox_types::services::{LostAction, LostRequest};
 use pickbox_types::stat::Kind;
 use pickbox_types::time::time_name;
+use pickbox_types::writers::Fence;
 use rustix::io::Errno;
 
 use crate::contents::live_file::copy;
@@ -41,6 +43,18 @@ const WITHOUT_CONTENTS: &str = "-no-contents";
 /// So many of the newest such sets are kept.
 const KEPT_WITHOUT_CONTENTS: usize = 10;
 
+/// The end of the name of a set with the files of an old disk, whose alarm names that cause.
+const OF_OLD_DISK: &str = "-old-disk";
+
+/// Why a change is set aside.
+#[derive(Debug)]
+pub(super) enum Cause {
+    /// Another host is the writer of this directory.
+    OtherWriter(Fence),
+    /// The disk may be older than a version that this host has sent.
+    OldDisk,
+}
+
 /// The set that takes the next change.
 #[derive(Debug)]
 pub(super) struct OpenSet {
@@ -54,6 +68,10 @@ fn made(text: &str) -> Name {
 
 fn lacks_contents(set: &Name) -> bool {
     set.as_bytes().ends_with(WITHOUT_CONTENTS.as_bytes())
+}
+
+fn is_of_old_disk(set: &Name) -> bool {
+    set.as_bytes().ends_with(OF_OLD_DISK.as_bytes())
 }
 
 /// Opens a directory, and creates it if it is missing. It is private, since it may hold the files of any user.
@@ -174,6 +192,7 @@ impl Engine {
         &mut self,
         id: LocalId,
         row: &Placed,
+        cause: &Cause,
         what: &str,
         has_bytes: bool,
     ) -> Result<bool, Fatal> {
@@ -186,10 +205,14 @@ impl Engine {
         let has_contents = has_bytes && is_leaf && is_filled;
         // Outside a service every change counts, so that the admin learns that even a deletion or a `chmod` was undone.
         // In a service, package scripts make changes without contents on every standby, so those would raise an alarm
-        // at each upgrade. A database in use has contents, although they are kept only later.
-        let is_problem = !is_in_service || has_contents || what == KEPT_WHEN_CLOSED;
+        // at each upgrade. A database in use has contents, although they are kept only later. And in a lost turn, even
+        // a deletion may have been acknowledged.
+        let is_problem = !is_in_service
+            || has_contents
+            || what == KEPT_WHEN_CLOSED
+            || self.is_of_lost_turn(id, row)?;
         let mut attempt = |is_new| {
-            let set = self.open_set(is_new, is_problem)?;
+            let set = self.open_set(cause, is_new, is_problem)?;
             // Without bytes of its own, the file has the log's content. A directory cannot be linked, and its entries
             // are set aside by themselves. And a set that raises no alarm is soon removed, so it gets no files; the
             // only ones that this leaves out are empty.
@@ -247,7 +270,12 @@ impl Engine {
 
     /// The set for a change: the open one if it fits, or else a new one. The admin may have deleted the open one, so it
     /// is made again if necessary.
-    fn open_set(&mut self, is_new: bool, is_problem: bool) -> Result<Dir, FolderError> {
+    fn open_set(
+        &mut self,
+        cause: &Cause,
+        is_new: bool,
+        is_problem: bool,
+    ) -> Result<Dir, FolderError> {
         let sets = directory(&self.disk.state.child(DISCARDED)?, &made(SETS))?;
         let now_ms = self.clock.now_ms;
         let open =
@@ -255,7 +283,7 @@ impl Engine {
         // A problem must not hide in a set that raises no alarm. A harmless change may join any set, but must not bring
         // back a deleted one that was a problem, or the alarm that the admin has just ended would return.
         let fits = |set: &Name| match (is_problem, lacks_contents(set)) {
-            (true, lacks) => !lacks,
+            (true, lacks) => !lacks && is_of_old_disk(set) == matches!(cause, Cause::OldDisk),
             (false, lacks) => lacks || sets.look(set).may_exist(),
         };
         if let Some(open) = open.filter(|open| fits(&open.name)) {
@@ -279,7 +307,11 @@ impl Engine {
             remove_tree(&sets, middle, DEPTH_MAX)?;
         }
         let time = time_name(self.wall_now_ms());
-        let end = if is_problem { "" } else { WITHOUT_CONTENTS };
+        let end = match cause {
+            _ if !is_problem => WITHOUT_CONTENTS,
+            Cause::OtherWriter(_) => "",
+            Cause::OldDisk => OF_OLD_DISK,
+        };
         let mut free =
             (0..=former.len()).map(|serial| Name::made(format!("{time}-{serial:03}{end}")));
         let name = free.find(|name| !former.contains(name)).unwrap_or_else(|| made(&time));
@@ -378,6 +410,16 @@ impl Engine {
         let some = sets.first_names(KEPT_WITHOUT_CONTENTS + 1);
         if !some.may_be(|names| names.iter().any(|set| !lacks_contents(set))) {
             return None;
+        }
+        // Any other set keeps the alarm up when these are dealt with, and is named then.
+        if some.is_surely(|names| names.iter().any(is_of_old_disk)) {
+            let text = format!(
+                "files on {} were set aside, because its disk came back from a power cut or a snapshot without the \
+                 versions that this host had sent. The cluster's versions replaced them, but they may have later \
+                 writes: copy what you need from {place} there, then delete it",
+                self.name
+            );
+            return Some(Alarm::new(ProblemKind::SetAside, text));
         }
         let remedy = match self.lost_turn_advice() {
             Some(advice) => format!("{advice}. The single files are in {place} there"),

@@ -21,7 +21,7 @@ const NOBODY: u32 = 65534;
 /// So many bytes of a secret in a row are a part of it.
 const WINDOW: usize = 16;
 /// Files of a state directory that hold no secret of a node: who it and its peers are, rows, notes.
-const NO_KEYS: [&str; 10] = [
+const NO_KEYS: [&str; 11] = [
     "founding.",
     "chunks.",
     "identity",
@@ -31,6 +31,7 @@ const NO_KEYS: [&str; 10] = [
     "peers",
     "run",
     "readmission",
+    "sent",
     "stamp.",
 ];
 

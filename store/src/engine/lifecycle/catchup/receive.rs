@@ -151,6 +151,8 @@ impl Engine {
         let had_rules = !self.sightings.ignoring.is_empty();
         self.find_rules()?;
         self.rules_changed()?;
+        // This needs the writers that the new rules name.
+        self.follow_sent_mark_in_state(before)?;
         // The new state may have other snapshots, whose contents this node would otherwise not look for.
         self.keeping.start_over();
         // Any count above zero asks for a checkpoint. If no entry follows, nothing else might, and the files that are
