@@ -29,7 +29,7 @@ CASES ?=
 # 1: `make lone` kills daemons meanwhile.
 KILLS ?= 0
 # The released commits that `make test-upgrade` starts from, oldest first, and how often it upgrades and goes back.
-FROM ?= 9fa7bc2 ab6a817 030526e 5a7a675 b27f6bd c873e46
+FROM ?= 9fa7bc2 ab6a817 030526e 5a7a675 b27f6bd c873e46 e22b72f
 RUNS ?= 1
 # 1: it also upgrades this version to one with a further level, which takes another build.
 NEXT_LEVEL ?= 1
@@ -227,8 +227,8 @@ test-upgrade: $(BUILT) ## upgrade a cluster of each release node by node, and go
 	  NEXT=$(if $(filter 1,$(NEXT_LEVEL)),$$(scripts/build-next)); export FORMER NEXT; \
 	  $(TESTED) RUNS=$(RUNS) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin upgrade
 
-test-former: $(BUILT) ## run the cluster tests of the latest release (or FROM=COMMIT), whole, against these programs (T=part-of-a-name HOSTS=netns)
-	$(TESTED) NODES=3 HOSTS=$(HOSTS) scripts/test-former $(lastword $(FROM)) --test-threads=$(JOBS) $(T)
+test-former: $(BUILT) ## run the cluster tests of 0.6.0 (or an earlier FROM=COMMIT), whole, against these programs (T=part-of-a-name HOSTS=netns)
+	$(TESTED) NODES=3 HOSTS=$(HOSTS) scripts/test-former $(lastword $(filter-out e22b72f,$(FROM))) --test-threads=$(JOBS) $(T)
 
 ##@ Long runs with real daemons
 .PHONY: hammer lone recorder bank drill linearize year

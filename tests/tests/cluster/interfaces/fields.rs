@@ -136,7 +136,7 @@ fn written_again(report: Value) -> Value {
 pub(super) fn overlooked(report: &Value, lines: &[String]) -> Vec<String> {
     let released = as_released(report, "STATUS json | ", lines);
     let report = match serde_json::from_value::<StatusReport>(released) {
-        Ok(report) => serde_json::to_value(report).unwrap(),
+        Ok(report) => serde_json::to_value(report.as_json()).unwrap(),
         Err(error) => {
             return vec![format!("`STATUS json` of a released node is not read: {error}")];
         }

@@ -3,7 +3,8 @@
 use pickbox_tests::cluster::Cluster;
 use serde_json::{Value, json};
 
-/// Records a service with parts, which the second node has taken over from the first, and an alert about that.
+/// Records a service with parts, which the second node has taken over from the first and has in maintenance, and an
+/// alert about the takeover.
 pub(super) fn record_takeover(cluster: &Cluster) {
     let change = |node, action: Value| {
         let change = json!({ "directory": "service", "action": action });
@@ -29,6 +30,7 @@ pub(super) fn record_takeover(cluster: &Cluster) {
     change(0, json!({ "report": [token, { "ended": { "how": "lost", "is_sent": true } }] }));
     commit(cluster, 0, &format!("UNLOCK service {token}"));
     begin_turn(1);
+    change(1, json!({ "maintain": { "begin": 3_600_000 } }));
     change(0, json!({ "notice": { "text": "a sentence", "is_bar": true } }));
 
     let hook = r#"HOOK SET {"name":"alert","trigger":"status","state":"idle"}"#;

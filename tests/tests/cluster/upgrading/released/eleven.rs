@@ -1,13 +1,11 @@
-//! The cluster in `eleven` of the sample of 0.6.0, which has what level 11 has added.
+//! The cluster in `eleven` of the samples since 0.6.0, which has what level 11 has added.
 //!
 //! The service `shop` has patches. db1 ran it until db2 took it over, and db2 was killed. db3 and a mirror have missed its
 //! last cuts. Other services have parts, an address, a check or former defaults. Each host has hooks for alerts.
 
-use std::fs::{self, File};
+use std::fs;
 use std::process::Stdio;
-use std::time::UNIX_EPOCH;
 
-use pickbox_support::clock;
 use pickbox_tests::cluster::hosts::{Network, are_wanted};
 use pickbox_tests::needs::lacks;
 use pickbox_types::content_id::ContentId;
@@ -18,35 +16,45 @@ use super::{Sample, includes};
 /// The ports and the log of a host have a number that is higher by this.
 const OFFSET: u16 = 20;
 const DB1: u16 = OFFSET + 1;
-const TAKEOVER: &str = "took over the service shop";
+
+/// The words that the hooks of a sample write to their mailboxes.
+struct AlertWords {
+    takeover: &'static str,
+    problem: &'static str,
+}
 
 #[test]
 #[ignore = "make test-cluster"]
 fn the_sixth_release_keeps_its_patches_parts_alerts_and_saved_setup() {
+    opens(
+        "c873e46.tar.xz",
+        &AlertWords { takeover: "took over the service shop", problem: "shop" },
+    );
+}
+
+#[test]
+#[ignore = "make test-cluster"]
+fn the_seventh_release_keeps_its_patches_parts_alerts_and_saved_setup() {
+    opens("e22b72f.tar.xz", &AlertWords { takeover: "takeover", problem: "problem" });
+}
+
+fn opens(archive: &str, words: &AlertWords) {
     if !are_wanted() || lacks(&["xz"]) {
         return;
     }
     let mut network = Network::new();
-    let mut sample = Sample::new(network.add_host(), "c873e46.tar.xz");
+    let mut sample = Sample::new(network.add_host(), archive);
     let manifest = sample.manifest()["eleven"].take();
-    renew_patches(&sample);
+    sample.renew_patches("eleven/.db1.pickbox");
     start(&mut sample, 1);
     answers_alone(&sample, &manifest);
     start(&mut sample, 3);
     brings_others_up_to_date(&sample, &manifest);
     start(&mut sample, 2);
-    alerts_go_on(&mut sample);
+    alerts_go_on(&mut sample, words);
     reads_the_saved_setup(&sample);
     sample.end();
     let _ = fs::remove_dir_all(&sample.root);
-}
-
-/// The cuts of the last hour expire by the times of their patches.
-fn renew_patches(sample: &Sample) {
-    let now = UNIX_EPOCH + clock::wall();
-    for patch in fs::read_dir(sample.root.join("eleven/.db1.pickbox/history/patches")).unwrap() {
-        File::open(patch.unwrap().path()).unwrap().set_modified(now).unwrap();
-    }
 }
 
 fn start(sample: &mut Sample, number: u16) {
@@ -108,10 +116,10 @@ fn brings_others_up_to_date(sample: &Sample, manifest: &Value) {
 }
 
 /// No supervisor runs, which is a new problem. The takeover has been reported already.
-fn alerts_go_on(sample: &mut Sample) {
+fn alerts_go_on(sample: &mut Sample, words: &AlertWords) {
     let mailboxes = ["eleven/mails", "eleven/each"].map(|name| sample.root.join(name));
     for mailbox in &mailboxes {
-        assert!(fs::read_to_string(mailbox).unwrap().contains(TAKEOVER));
+        assert!(fs::read_to_string(mailbox).unwrap().contains(words.takeover));
         fs::write(mailbox, "").unwrap();
     }
     for number in 1..=3 {
@@ -121,8 +129,8 @@ fn alerts_go_on(sample: &mut Sample) {
     }
     for mailbox in &mailboxes {
         let mails = || fs::read_to_string(mailbox).unwrap();
-        sample.await_that(|| mails().contains("shop"));
-        assert!(!mails().contains(TAKEOVER), "{}", mails());
+        sample.await_that(|| mails().contains(words.problem));
+        assert!(!mails().contains(words.takeover), "{}", mails());
     }
 }
 

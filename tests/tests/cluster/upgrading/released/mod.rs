@@ -1,12 +1,13 @@
 //! What a released version stored opens in this one, whole.
 
 mod eleven;
+mod twelve;
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use pickbox_admin::StatusReport;
 use pickbox_support::clock;
@@ -96,6 +97,23 @@ impl Sample {
 
     fn manifest(&self) -> Value {
         serde_json::from_slice(&fs::read(self.root.join("MANIFEST.json")).unwrap()).unwrap()
+    }
+
+    /// Whether a directory has the regular files of a tree in the manifest, with their contents.
+    fn has_files(&self, directory: &str, tree: &Value) -> bool {
+        let mut files = tree.as_object().unwrap().iter().filter(|(_, entry)| entry[0] == "f");
+        files.all(|(name, entry)| {
+            let bytes = fs::read(self.root.join(directory).join(name));
+            bytes.is_ok_and(|it| entry[6] == ContentId::of(&it).to_string())
+        })
+    }
+
+    /// The cuts of the last hour expire by the times of their patches in a state directory.
+    fn renew_patches(&self, state: &str) {
+        let now = UNIX_EPOCH + clock::wall();
+        for patch in fs::read_dir(self.root.join(state).join("history/patches")).unwrap() {
+            File::open(patch.unwrap().path()).unwrap().set_modified(now).unwrap();
+        }
     }
 
     /// Removes a file, and keeps the time of its directory.
@@ -197,6 +215,7 @@ impl Sample {
         (1..=3)
             .chain(11..=13)
             .chain(21..=23)
+            .chain(31..=33)
             .map(|number| log(number).unwrap_or_default())
             .collect()
     }
@@ -357,6 +376,13 @@ fn what_the_sixth_release_stored_opens_whole() {
     opens_with_writers("c873e46.tar.xz");
 }
 
+/// The same cluster as 0.7.0 left it, at level 12.
+#[test]
+#[ignore = "make test-cluster"]
+fn what_the_seventh_release_stored_opens_whole() {
+    opens_with_writers("e22b72f.tar.xz");
+}
+
 #[test]
 #[ignore = "make test-cluster"]
 fn the_services_of_the_fifth_release_keep_their_records_and_cuts() {
@@ -369,6 +395,12 @@ fn the_services_of_the_sixth_release_keep_their_records_and_cuts() {
     keeps_records_and_cuts("c873e46.tar.xz");
 }
 
+#[test]
+#[ignore = "make test-cluster"]
+fn the_services_of_the_seventh_release_keep_their_records_and_cuts() {
+    keeps_records_and_cuts("e22b72f.tar.xz");
+}
+
 /// A sample of 0.5.0 or later has a second cluster in `ten`, with four services, kept cuts and a pinned one. The writer of
 /// `live` was killed, and web3 has missed its last cuts, one of which has several entries.
 fn keeps_records_and_cuts(archive: &str) {
@@ -378,13 +410,6 @@ fn keeps_records_and_cuts(archive: &str) {
     let mut network = Network::new();
     let mut sample = Sample::new(network.add_host(), archive);
     let (root, manifest) = (sample.root.clone(), sample.manifest()["ten"].take());
-    let has_files = |path: &str, name: &str| {
-        let entries = manifest[name].as_object().unwrap().iter();
-        entries.filter(|(_, entry)| entry[0] == "f").all(|(file, entry)| {
-            let bytes = fs::read(root.join(path).join(file));
-            bytes.is_ok_and(|it| entry[6] == ContentId::of(&it).to_string())
-        })
-    };
     sample.start_web(2);
     sample.await_that(|| sample.ask(12, "LOCAL STAT live").is_some_and(|it| it.starts_with("OK")));
     let services = sample.json(12, "SERVICE LIST local");
@@ -395,15 +420,16 @@ fn keeps_records_and_cuts(archive: &str) {
         None => sample.json(12, "SESSION\nLOCAL SNAPSHOT LIST"),
     };
     assert!(includes(&snapshots, &manifest["snapshots"]), "{snapshots}");
-    assert!(!has_files("ten/web3/live", "last_cut"));
+    assert!(!sample.has_files("ten/web3/live", &manifest["last_cut"]));
     sample.start_web(3);
     sample.await_that(|| {
         let is_there = |it: StatusReport| manifest["root_digest"] == it.root_digest;
-        sample.status(13).is_some_and(is_there) && has_files("ten/web3/live", "last_cut")
+        sample.status(13).is_some_and(is_there)
+            && sample.has_files("ten/web3/live", &manifest["last_cut"])
     });
     let pin = manifest["pin"].as_str().unwrap();
     sample.run(&format!("export shop --at @{pin} --to pinned --addr 127.0.0.1:9013"), 0);
-    assert!(has_files("pinned", "pinned"));
+    assert!(sample.has_files("pinned", &manifest["pinned"]));
     sample.end();
     let _ = fs::remove_dir_all(&root);
 }
