@@ -109,7 +109,6 @@ pub(super) fn settle(
                         without --discard-local to create the cluster"
                 .into());
         }
-        settled.existing_files = ExistingFilesPolicy::Merge;
     } else if founds {
         log::warn!(
             "event=cluster_exists note=\"no cluster is created; joining that of the peers, with a token from \

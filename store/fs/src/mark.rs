@@ -8,6 +8,9 @@ use super::{Dir, File, FolderError, Result};
 
 /// The extended attribute; see docs/internals/format.md.
 const MARK: &[u8] = b"user.pickbox";
+/// The attribute beside it on the folder's root that says how much of the log the folder shows. Former releases would
+/// refuse a folder with that in the mark itself.
+const AGE_MARK: &[u8] = b"user.pickbox.shown";
 /// Longest mark that is read, in bytes.
 const MARK_BYTES_MAX: usize = 256;
 
@@ -18,7 +21,29 @@ impl Dir {
     /// # Errors
     /// Errors of the disk: then it is unknown whether there is a mark.
     pub fn mark(&self) -> Result<Option<String>> {
-        match self.handle.attribute(MARK) {
+        self.text_of(MARK)
+    }
+
+    /// The note of the folder's age on this directory; `None` as for [`Self::mark`].
+    ///
+    /// # Errors
+    /// As [`Self::mark`].
+    pub fn age_mark(&self) -> Result<Option<String>> {
+        self.text_of(AGE_MARK)
+    }
+
+    /// Sets the note of the folder's age.
+    ///
+    /// # Errors
+    /// As [`Self::set_mark`].
+    pub fn set_age_mark(&self, text: &str) -> Result<()> {
+        self.handle
+            .set_attribute(AGE_MARK, text.as_bytes())
+            .map_err(|errno| FolderError::from_errno(self.path.clone(), errno))
+    }
+
+    fn text_of(&self, attribute: &[u8]) -> Result<Option<String>> {
+        match self.handle.attribute(attribute) {
             Ok(mark) if mark.len() > MARK_BYTES_MAX => Ok(None),
             Ok(mark) => Ok(Some(String::from_utf8_lossy(&mark).into_owned())),
             Err(errno) if is_unsupported(errno) => Ok(None),

@@ -26,7 +26,7 @@ use pickbox_types::problem_kind::ProblemKind;
 pub(super) enum Halt {
     /// The folder was removed, moved or unmounted. Its missing files are no deletions.
     FolderGone,
-    /// Files that were in the folder before the node joined differ from the log, and an operator must decide.
+    /// Files that were in the folder before the node joined or returned differ from the log, and an operator must decide.
     ExistingFiles,
     /// The disk is full.
     NoSpace,
@@ -166,7 +166,9 @@ impl Halt {
     pub(super) fn cause(self) -> &'static str {
         match self {
             Self::FolderGone => "the folder is missing",
-            Self::ExistingFiles => "the folder already had different files when the host joined",
+            Self::ExistingFiles => {
+                "the folder had files that the cluster does not know when the host joined or returned"
+            }
             Self::NoSpace | Self::OnReserve => "the disk is full",
             Self::OldVersion => "the cluster needs a newer version of Pickbox",
             Self::Outvoted => "this host's file index differs from that of the majority",

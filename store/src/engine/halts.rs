@@ -18,7 +18,7 @@ impl Engine {
         // `is_asking` ends with the operator's flag, or with a comparison that found no difference. Without it, every
         // node would stay halted. `has_existing_files` only chooses between the two halts: the first fails waiting
         // clients at once and raises an alarm, which would be wrong for a comparison that may still end by itself.
-        let has_existing_files = self.pending.awaiting_operator_count() > 0;
+        let has_existing_files = self.undecided_count() > 0;
         Gates::new(|halt| match halt {
             Halt::FolderGone => self.disk.standing == Standing::Gone,
             Halt::ExistingFiles => is_asking && has_existing_files,

@@ -59,7 +59,7 @@ impl Engine {
     fn show_log(&mut self) -> Result<(), Fatal> {
         // These two decide what the rest of the pass may do: how files are treated that were in the folder before the
         // node joined, and the cluster's *level*, which says which features all members understand.
-        self.end_adoption_policy();
+        self.end_adoption_policy()?;
         self.raise_at_start()?;
         // Reads need only the index, so they do not wait for the disk.
         self.answer_applied_reads()?;

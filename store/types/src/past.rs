@@ -180,6 +180,12 @@ impl PastExtent {
         Self { horizon, exact_since_ms: wall_ms, newest_ms: wall_ms, ..Self::default() }
     }
 
+    /// Whether changes have been dropped since the past began. No row has the ordinal that it begins with.
+    #[must_use]
+    pub fn was_pruned(&self) -> bool {
+        self.horizon.ordinal != u32::MAX
+    }
+
     /// The tree is exact at this index and at all later ones.
     #[must_use]
     pub fn exact_since(&self) -> Index {

@@ -46,7 +46,7 @@ problem_kinds! {
     FolderMissing = "folder-missing",
     /// The state directory was moved, or other users can access it or the data of a service.
     StateAtRisk = "state-at-risk",
-    /// The folder had other files when the node joined.
+    /// The folder had other files when the node joined, or when it returned from before the history.
     ExistingFiles = "existing-files",
     /// The replicated log needs a later version.
     OldVersion = "old-version",

@@ -30,7 +30,7 @@ fn wording(kind: Kind) -> (&'static str, &'static str, Remedy) {
         Kind::Joining => ("Still loading the state of the cluster", "Let it catch up", Manual),
         Kind::FolderMissing => ("Its folder is missing", "Mount the folder or move it back", Manual),
         Kind::StateAtRisk => ("Its state directory or the data of a service is at risk", "See why on {host}", There("pickbox status")),
-        Kind::ExistingFiles => ("Its folder had other files when it joined", "Merge or discard those files", Manual),
+        Kind::ExistingFiles => ("Its folder had other files when it joined or returned", "Merge or discard those files", Manual),
         Kind::OldVersion => ("Its version is too old", "Upgrade Pickbox on {host}", Manual),
         Kind::Paused => ("Replication is paused", "Resume it on {host}", There("pickbox resume")),
         Kind::DiskLow => ("Its disk is nearly full", "Free some space", Manual),

@@ -19,6 +19,7 @@ use rustix::process::{Uid, geteuid};
 use crate::exit::CliError;
 use crate::settings::addresses::{self, Availability};
 use crate::settings::bulk_rate::BulkRate;
+use crate::settings::config::holds_state;
 use crate::settings::history_size::HistorySize;
 use crate::settings::sandbox_mode::SandboxMode;
 use crate::text::{duration, text_input};
@@ -444,6 +445,8 @@ impl DaemonArguments {
         let member = self.join.as_deref().map(|text| parse_member(text, host)).transpose()?;
         // With peers, the first node may turn out to be one that joins.
         let only_founds = self.bootstrap && self.peer.is_empty();
+        // `--bootstrap` stays in the settings of the first host, which may later have to decide like any other.
+        let is_founding = only_founds && !holds_state(&state_dir);
         let to_join = self.token_file.as_deref().filter(|_| only_founds || !self.bootstrap);
         let start_mode = parse_start_mode(self.bootstrap, member, to_join)?;
         if self.rejoin && !matches!(start_mode, StartMode::Join(_)) {
@@ -484,7 +487,7 @@ impl DaemonArguments {
             trace: self.trace.as_deref().map(|path| absolute("--trace", path)).transpose()?,
             rejoin: self.rejoin,
             folder_rule: if self.accept_folder { FolderRule::Accept } else { FolderRule::Marked },
-            existing_files: parse_existing_files(only_founds, self.merge, self.discard_local)?,
+            existing_files: parse_existing_files(is_founding, self.merge, self.discard_local)?,
             hold_rule: parse_holds(self.hold_deletes.as_deref())?,
             brake_rule: parse_brake(self.hold_overwrites.as_deref())?,
             owner_rule: parse_owners(owners, geteuid())?,
@@ -776,7 +779,7 @@ fn account_mapping(owners: Option<&str>) -> AccountMapping {
     if owners == Some("numeric") { AccountMapping::ByNumber } else { AccountMapping::ByName }
 }
 
-/// What to do with the files that a node brings along. The folder of the founder becomes that of the cluster.
+/// What to do with the files that a node brings along.
 fn parse_existing_files(
     founds: bool,
     merge: bool,
@@ -792,8 +795,8 @@ fn parse_existing_files(
              its first host.",
         )),
         (false, false, true) => Ok(ExistingFilesPolicy::Discard),
-        (true, ..) | (_, true, _) => Ok(ExistingFilesPolicy::Merge),
-        (false, false, false) => Ok(ExistingFilesPolicy::Ask),
+        (_, true, false) => Ok(ExistingFilesPolicy::Merge),
+        (_, false, false) => Ok(ExistingFilesPolicy::Ask),
     }
 }
 
@@ -915,6 +918,18 @@ mod tests {
         assert!(
             matches!(options.start_mode, StartMode::Join(Some(address)) if address.as_str() == "127.0.0.1:8001")
         );
+    }
+
+    /// The first host keeps `--bootstrap` in its settings, and may return from an old snapshot like any other.
+    #[test]
+    fn a_founder_with_a_state_decides_about_its_files_by_the_flags_alone() {
+        let state = tempfile::tempdir().unwrap();
+        std::fs::write(state.path().join("identity"), "").unwrap();
+        let line =
+            format!("--node-id a --port 1 --bootstrap --state-dir {}", state.path().display());
+        assert_eq!(check(&line).unwrap().existing_files, ExistingFilesPolicy::Ask);
+        let options = check(&format!("{line} --discard-local")).unwrap();
+        assert_eq!(options.existing_files, ExistingFilesPolicy::Discard);
     }
 
     /// Peers are met on any address, clients on this host alone.

@@ -11,6 +11,7 @@
 
 use pickbox_fs::Folder;
 use pickbox_raft_core::ids::{ClusterId, NodeId};
+use pickbox_raft_core::members::Members;
 use pickbox_types::stat::Stat;
 use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
@@ -116,6 +117,11 @@ pub(in crate::engine) struct FolderOwner {
 }
 
 impl FolderOwner {
+    /// Whether this node has created the cluster. Numbers are not given out again.
+    pub(in crate::engine) fn is_founder(&self) -> bool {
+        self.node == Members::FOUNDER
+    }
+
     /// The mark on its folder.
     fn mark(&self) -> String {
         format!("pickbox 1 {} {}", self.cluster, self.node)
@@ -190,33 +196,37 @@ pub(in crate::engine) fn check(
     // An adoption decides about files that the rows do not describe. In a former folder of this node, old versions are
     // brought up to date; other existing files follow the operator's policy.
     match standing {
-        // Either sign shows that the log has filled this folder before: the state that was set aside, or the mark if
-        // the state is lost. Taken for a user's files, its old versions would count as edits.
-        Standing::First if owner.former || former_member.is_some() => {
-            // A node that is admitted anew by itself keeps its edits, whatever flag it first joined with.
-            // A `--discard-local` that is left from then would move its unsent edits out of the folder. With a new
-            // state directory, the flag is the operator's present choice.
-            let rule = match options.existing_files {
-                ExistingFilesPolicy::Discard if !owner.former => ExistingFilesPolicy::Discard,
-                // `Ask` is skipped too: these are the node's own files, and no stranger's that an operator has to
-                // judge.
-                _ => ExistingFilesPolicy::Merge,
-            };
-            adoption::note(index, Claim::Former, rule, wall_time(folder))?;
+        // Two signs show that the log has filled this folder before: the state that was set aside, or the mark if the
+        // state is lost. Taken for a user's files, its old versions would count as edits.
+        // The flag of a node that is admitted anew by itself may be left from its first join.
+        Standing::First if owner.former => {
+            adoption::note_return(index, options.existing_files, wall_time(folder))?;
+        }
+        // With a new state directory, the flag is the operator's present choice.
+        Standing::First if former_member.is_some() => {
+            adoption::note(index, Claim::Former, options.existing_files, wall_time(folder))?;
         }
         Standing::First => {
-            adoption::note(index, Claim::ExistingFiles, options.existing_files, wall_time(folder))?;
+            // The folder of the founder becomes that of the cluster.
+            let rule = if owner.is_founder() {
+                ExistingFilesPolicy::Merge
+            } else {
+                options.existing_files
+            };
+            adoption::note(index, Claim::ExistingFiles, rule, wall_time(folder))?;
         }
         Standing::Anew => {
             // With the old rows, each file that this folder lacks would be deleted on all hosts.
             forget_placed(index)?;
-            // With `known`, the folder may be a copy or an older state of this node's own. Only as a former folder are
-            // its old versions brought up to date, and not sent as edits.
-            // Without `known`, only the mark of another cluster leads here, so this log has placed none of these files.
-            let claim = if known.is_some() { Claim::Former } else { Claim::ExistingFiles };
-            // The operator's policy is for a join, and this node is a member already. A `--discard-local` that is left
-            // from then would move its unsent edits out of the folder.
-            adoption::note(index, claim, ExistingFilesPolicy::Merge, wall_time(folder))?;
+            if known.is_some() {
+                // The folder may be a copy or an older state of this node's own. Only as a former folder are its old
+                // versions brought up to date, and not sent as edits.
+                adoption::note_return(index, options.existing_files, wall_time(folder))?;
+            } else {
+                // Only the mark of another cluster leads here, so this log has placed none of these files.
+                let rule = ExistingFilesPolicy::Merge;
+                adoption::note(index, Claim::ExistingFiles, rule, wall_time(folder))?;
+            }
         }
         // An adoption of an earlier run may still await the operator's choice, which this start may bring. `Gone`
         // cannot occur at a start.

@@ -9,8 +9,9 @@
 //! renamed since, was placed by the log. It is no edit: the agreed version replaces it, and its bytes go to the
 //! history. In a folder from elsewhere old versions count as edits, since an admin may have restored them on purpose.
 //!
-//! All other files are edits: they are proposed as new files, or as conflict copies if their name is taken. Missing
-//! files do not count as deleted.
+//! All other files are edits: they are proposed as new files, or as conflict copies if their name is taken. At a join,
+//! or if the folder may be older than the history, an operator decides first ([`super::existing_files`]). Missing files
+//! do not count as deleted.
 //!
 //! A large file that may be a known version is read on this node before it is offered to others.
 
@@ -55,6 +56,16 @@ impl Engine {
         if !self.adopts_former() {
             return Ok(true);
         }
+        let unread = self.unread_paths()?;
+        // A walk may be on its way through a directory that has just become readable. If the adoption ended there
+        // now, the outdated files that the walk finds next would be sent as edits. `narrow_to` returns whether the
+        // adoption goes on for any path.
+        Ok(!self.deletions.held.is_walking()
+            && self.lifecycle.adoption.as_mut().is_some_and(|adoption| !adoption.narrow_to(unread)))
+    }
+
+    /// The paths of the cluster at which a former folder may have outdated files that no walk has reached.
+    pub(super) fn unread_paths(&mut self) -> Result<Vec<RelPath>, Fatal> {
         let mut unread = Vec::new();
         let mut mounts = Vec::new();
         for (path, why) in self.sightings.left_out.iter() {
@@ -79,15 +90,11 @@ impl Engine {
                 unread.push(point);
             }
         }
-        // A walk may be on its way through a directory that has just become readable. If the adoption ended there
-        // now, the outdated files that the walk finds next would be sent as edits. `narrow_to` returns whether the
-        // adoption goes on for any path.
-        Ok(!self.deletions.held.is_walking()
-            && self.lifecycle.adoption.as_mut().is_some_and(|adoption| !adoption.narrow_to(unread)))
+        Ok(unread)
     }
 
     /// Whether the adoption is over for the path of a row, and goes on only for others.
-    fn is_past_adoption(&self, row: &Placed) -> Result<bool, Fatal> {
+    pub(super) fn is_past_adoption(&self, row: &Placed) -> Result<bool, Fatal> {
         let Some(adoption) =
             self.lifecycle.adoption.as_ref().filter(|adoption| adoption.is_narrowed())
         else {
@@ -111,7 +118,7 @@ impl Engine {
     ) -> Result<Option<Base>, Fatal> {
         let (None, Some(seen)) = (&row.base, &row.seen) else { return Ok(None) };
         let Some(body) = seen.body.clone() else { return Ok(None) };
-        // A file that changed after the adoption began is an edit, or one just restored by hand would be removed again.
+        // A file that was written after the adoption began is an edit, or one just restored by hand would be removed again.
         if !self.is_old(seen) {
             return Ok(None);
         }
@@ -261,7 +268,7 @@ impl Engine {
         self.precedes_adoption(&seen.stat)
     }
 
-    /// Whether a file with this `stat` has not changed since the adoption began. False if there is no adoption.
+    /// Whether a file with this `stat` shows no write since the adoption began. False if there is no adoption.
     pub(in crate::engine) fn precedes_adoption(&self, stat: &Stat) -> bool {
         self.lifecycle.adoption.as_ref().is_some_and(|adoption| adoption.is_old(stat))
     }

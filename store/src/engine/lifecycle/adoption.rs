@@ -8,19 +8,25 @@ use std::collections::BTreeSet;
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::name::RelPath;
+use pickbox_types::past::PastExtent;
 use pickbox_types::record::FileId;
-use pickbox_types::stat::Stat;
+use pickbox_types::stat::{Kind, Stat};
 use pickbox_types::time::Time;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::fatal::Fatal;
-use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
+use crate::engine::lifecycle::engine_tables::{drop_meta_of, meta_of, set_meta_of};
 use crate::engine::lifecycle::first_files;
+use crate::engine::lifecycle::folder_age::{FolderAge, may_precede_history};
+use crate::engine::lifecycle::undecided::UndecidedFiles;
 use crate::index::IndexDb;
-use crate::placed::LocalId;
+use crate::placed::{LocalId, Seen};
 
 /// The row of the engine's table that exists until all existing files are adopted.
-pub(super) const ADOPTING_ROW: &str = "adopting";
+const ADOPTING_ROW: &str = "adopting";
+/// The row with the [`ReturnNote`], which exists only during the adoption of a folder that this node had before.
+const RETURN_ROW: &str = "returning";
 /// The row with the [`FormerStarts`]. It stays after an adoption. It is a row of its own so that older releases can
 /// still read [`ADOPTING_ROW`].
 const FORMER_STARTS_ROW: &str = "former_starts";
@@ -53,10 +59,24 @@ pub(in crate::engine) enum Claim {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct AdoptionNote {
     claim: Claim,
-    /// When it began. Files that changed since are edits, whatever they contain. This wall clock takes part in a
-    /// decision, but it is only compared with change times of the same kernel.
+    /// When it began. Files that were made or written since are edits, whatever they contain. This wall clock takes part
+    /// in a decision, but it is only compared with file times of the same kernel.
     since: Time,
     rule: ExistingFilesPolicy,
+}
+
+/// What is stored of a member that returns with its folder, as opposed to a host that joins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct ReturnNote {
+    /// The flag that every start since the return has had; `Ask` for none. It may be left from the join, so it is no
+    /// answer: `--merge` would bring deleted files back unasked, and `--discard-local` would move unsent edits aside.
+    leftover: ExistingFilesPolicy,
+}
+
+impl ReturnNote {
+    fn store(self, index: &IndexDb) -> Result<(), Fatal> {
+        set_meta_of(index, RETURN_ROW, &postcard::to_vec(&self).map_err(|_| Fatal::Encode)?)
+    }
 }
 
 /// When the last two adoptions of a former folder began. An adoption fetches the new name of a renamed file before it
@@ -69,12 +89,8 @@ struct FormerStarts {
 }
 
 impl FormerStarts {
-    fn load(index: &IndexDb) -> Result<Option<Self>, Fatal> {
-        Ok(meta_of(index, FORMER_STARTS_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok()))
-    }
-
     fn note(index: &IndexDb, latest: Time) -> Result<(), Fatal> {
-        let earlier = Self::load(index)?.map(|starts| starts.latest);
+        let earlier = load::<Self>(index, FORMER_STARTS_ROW)?.map(|starts| starts.latest);
         let bytes = postcard::to_vec(&Self { earlier, latest }).map_err(|_| Fatal::Encode)?;
         set_meta_of(index, FORMER_STARTS_ROW, &bytes)
     }
@@ -84,6 +100,15 @@ impl FormerStarts {
 #[derive(Debug)]
 pub(in crate::engine) struct Adoption {
     note: AdoptionNote,
+    returned: Option<ReturnNote>,
+    /// How much of the log a former folder showed when it returned, if that is known.
+    age: Option<FolderAge>,
+    /// Whether every existing file is compared and dealt with. An old file that turns up afterwards was moved in by a
+    /// user. This is not stored, because the next run finds none left either.
+    is_settled: bool,
+    undecided: UndecidedFiles,
+    /// How many existing entries could not be read when that was last counted.
+    unreadable: usize,
     /// When the adoption of a former folder before this one began.
     earlier_start: Option<Time>,
     /// Once all else is adopted: the paths that could not be read or that a mount hides. It goes on for them, or their
@@ -106,22 +131,60 @@ pub(in crate::engine) fn note(
         Claim::ExistingFiles => first_files::note(index, since)?,
         Claim::Former => FormerStarts::note(index, since)?,
     }
+    // This may take the place of an adoption that has not ended.
+    drop_notes(index)?;
     write_note(index, AdoptionNote { claim, since, rule })
 }
 
+/// As [`note`], for the former folder of a member. `flag` is the one that the daemon was started with.
+pub(in crate::engine) fn note_return(
+    index: &IndexDb,
+    flag: ExistingFilesPolicy,
+    since: Time,
+) -> Result<(), Fatal> {
+    note(index, Claim::Former, ExistingFilesPolicy::Ask, since)?;
+    ReturnNote { leftover: flag }.store(index)
+}
+
+/// As [`note_return`], for a folder that has its rows, but may have files of the log without one. It is no former
+/// folder, since the rows tell which of the other files are outdated.
+pub(super) fn note_return_with_rows(
+    index: &IndexDb,
+    flag: ExistingFilesPolicy,
+    since: Time,
+) -> Result<(), Fatal> {
+    drop_notes(index)?;
+    let rule = ExistingFilesPolicy::Ask;
+    write_note(index, AdoptionNote { claim: Claim::ExistingFiles, since, rule })?;
+    ReturnNote { leftover: flag }.store(index)
+}
+
+/// Removes what is stored of an adoption; durable with the next checkpoint.
+pub(super) fn drop_notes(index: &IndexDb) -> Result<(), Fatal> {
+    drop_meta_of(index, ADOPTING_ROW)?;
+    drop_meta_of(index, RETURN_ROW)?;
+    UndecidedFiles::drop_stored(index)
+}
+
 /// Stores the operator's decision about an adoption that waits for one. Each start passes its own flag.
-pub(in crate::engine) fn decide(index: &IndexDb, rule: ExistingFilesPolicy) -> Result<(), Fatal> {
-    match under_way(index)? {
-        // A rule other than `Ask` stays. Otherwise a restart without the flag would ask again, and a leftover
-        // `--discard-local` would move the unsent edits out of a former folder, whose rule is `Merge`. The second test
-        // only saves a write.
-        Some(Adoption { note, .. })
-            if note.rule == ExistingFilesPolicy::Ask && note.rule != rule =>
-        {
-            write_note(index, AdoptionNote { rule, ..note })
-        }
-        _ => Ok(()),
+pub(in crate::engine) fn decide(index: &IndexDb, flag: ExistingFilesPolicy) -> Result<(), Fatal> {
+    // A rule other than `Ask` stays. Otherwise a restart without the flag would ask again.
+    let note = load::<AdoptionNote>(index, ADOPTING_ROW)?;
+    let Some(note) = note.filter(|note| note.rule == ExistingFilesPolicy::Ask) else {
+        return Ok(());
+    };
+    match load::<ReturnNote>(index, RETURN_ROW)? {
+        Some(returned) if returned.leftover == flag => Ok(()),
+        // The operator has removed the leftover flag, so the next one is an answer.
+        Some(_) if flag == ExistingFilesPolicy::Ask => ReturnNote { leftover: flag }.store(index),
+        _ => write_note(index, AdoptionNote { rule: flag, ..note }),
     }
+}
+
+/// Reads a row of this file. Nothing else writes them, so they are expected to decode. One that does not counts as
+/// missing.
+fn load<T: DeserializeOwned>(index: &IndexDb, row: &str) -> Result<Option<T>, Fatal> {
+    Ok(meta_of(index, row)?.and_then(|bytes| postcard::from_bytes(&bytes).ok()))
 }
 
 fn write_note(index: &IndexDb, note: AdoptionNote) -> Result<(), Fatal> {
@@ -129,24 +192,85 @@ fn write_note(index: &IndexDb, note: AdoptionNote) -> Result<(), Fatal> {
     set_meta_of(index, ADOPTING_ROW, &bytes)
 }
 
-/// The adoption that this run begins or continues.
-pub(super) fn under_way(index: &IndexDb) -> Result<Option<Adoption>, Fatal> {
-    let bytes = meta_of(index, ADOPTING_ROW)?;
-    // Only `write_note` writes this row, so it is expected to decode. One that does not counts as no adoption.
-    let note = bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok());
-    let earlier_start = FormerStarts::load(index)?.and_then(|starts| starts.earlier);
-    Ok(note.map(|note| Adoption { note, earlier_start, unread: None, unknown: BTreeSet::new() }))
+/// The adoption that this run begins or continues, on a folder of this age.
+pub(super) fn under_way(
+    index: &IndexDb,
+    age: Option<FolderAge>,
+) -> Result<Option<Adoption>, Fatal> {
+    let Some(note) = load(index, ADOPTING_ROW)? else { return Ok(None) };
+    let starts = load::<FormerStarts>(index, FORMER_STARTS_ROW)?;
+    Ok(Some(Adoption {
+        note,
+        returned: load(index, RETURN_ROW)?,
+        age,
+        is_settled: false,
+        undecided: UndecidedFiles::load(index)?,
+        unreadable: 0,
+        earlier_start: starts.and_then(|starts| starts.earlier),
+        unread: None,
+        unknown: BTreeSet::new(),
+    }))
 }
 
 impl Adoption {
-    pub(super) fn rule(&self) -> ExistingFilesPolicy {
-        self.note.rule
+    /// What happens to an existing file that the cluster does not know, given how far its exact past reaches.
+    pub(super) fn policy(&self, past: Option<&PastExtent>) -> ExistingFilesPolicy {
+        match self.note.rule {
+            _ if self.is_settled => ExistingFilesPolicy::Merge,
+            // The history knows all that the log has placed in this folder. The rest are edits that were never sent,
+            // and no operator has to judge them.
+            ExistingFilesPolicy::Ask
+                if self.is_former() && !may_precede_history(self.age, past) =>
+            {
+                ExistingFilesPolicy::Merge
+            }
+            rule => rule,
+        }
     }
 
-    /// Changes the rule for this run: to `Merge`, once no file is left to ask about or to discard. It is not stored,
-    /// because the next run finds none either.
-    pub(super) fn decide(&mut self, rule: ExistingFilesPolicy) {
-        self.note.rule = rule;
+    pub(super) fn is_settled(&self) -> bool {
+        self.is_settled
+    }
+
+    pub(super) fn settle(&mut self) {
+        self.is_settled = true;
+    }
+
+    /// Whether the folder was in this cluster before.
+    pub(super) fn is_return(&self) -> bool {
+        self.is_former() || self.returned.is_some()
+    }
+
+    /// The flag of this start that does not count as the operator's decision; `Ask` if there is none.
+    pub(super) fn leftover_flag(&self) -> ExistingFilesPolicy {
+        self.returned.map_or_default(|returned| returned.leftover)
+    }
+
+    pub(super) fn unreadable(&self) -> usize {
+        self.unreadable
+    }
+
+    pub(super) fn note_unreadable(&mut self, count: usize) {
+        self.unreadable = count;
+    }
+
+    /// Whether the operator's decision is about this entry: it has no content that a user has made since the adoption
+    /// began.
+    pub(super) fn is_up_for_decision(&self, id: LocalId, seen: &Seen) -> bool {
+        // A directory has no content, and its entries are judged one by one.
+        if seen.stat.kind == Kind::Directory {
+            return self.was_there(&seen.stat);
+        }
+        self.undecided.may_be_from_before(id, seen, self.note.since)
+    }
+
+    pub(super) fn note_undecided(&mut self, id: LocalId, seen: &Seen) {
+        self.undecided.note(id, seen);
+    }
+
+    /// Adds what this run has learnt to the checkpoint that is being written.
+    pub(super) fn save(&mut self, index: &IndexDb) -> Result<(), Fatal> {
+        self.undecided.save(index)
     }
 
     /// Whether the folder was this node's own before.
@@ -178,10 +302,15 @@ impl Adoption {
         self.unread.as_ref().is_none_or(|unread| unread.iter().any(|top| path.is_within(top)))
     }
 
-    /// Whether a file has not changed in any way since the adoption began. Its change time decides, which no program
-    /// can set. An equal time counts as a change, since an edit that passed for old could be removed or discarded.
+    /// Whether a file is from before the adoption, and shows no write since. An equal time counts as later, since an
+    /// edit that passed for old could be removed.
     pub(super) fn is_old(&self, stat: &Stat) -> bool {
-        stat.ctime < self.note.since
+        let since = self.note.since;
+        // `chmod`, `chown` and `ln` set only the change time, and must not make an edit of an outdated file. But so
+        // does a rename. Once all existing files are dealt with, such a file was moved in by a user, and has to stay.
+        let has_only_other_attributes =
+            !self.is_settled && was_there(stat, since) && stat.mtime < since;
+        stat.ctime < since || has_only_other_attributes
     }
 
     /// Whether a file was there before the adoption, which may have set its mode and time since.

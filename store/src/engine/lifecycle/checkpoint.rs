@@ -15,9 +15,11 @@
 use pickbox_fs::FolderError;
 use pickbox_raft_core::ids::{Index, LogPosition};
 
+use crate::engine::disk::folder_identity::Standing;
 use crate::engine::fatal::Fatal;
-use crate::engine::lifecycle::adoption::ADOPTING_ROW;
+use crate::engine::lifecycle::adoption;
 use crate::engine::lifecycle::engine_tables::{drop_meta_of, meta_of, set_meta_of};
+use crate::engine::lifecycle::folder_age::FolderAge;
 use crate::engine::lifecycle::outage::Outage;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
@@ -268,8 +270,11 @@ impl Engine {
             self.note_outage(Outage { since: None, time, left })?;
         }
         if std::mem::take(&mut self.lifecycle.checkpoint.ends_adoption) {
-            self.drop_meta(ADOPTING_ROW)?;
+            adoption::drop_notes(&self.index)?;
             self.lifecycle.adoption = None;
+        }
+        if let Some(adoption) = &mut self.lifecycle.adoption {
+            adoption.save(&self.index)?;
         }
         // If a new folder has got all its files, that is stored now that they are synced. A node that restarts without
         // a majority could not find it out again, and would report its folder as incomplete.
@@ -295,6 +300,12 @@ impl Engine {
         self.advance_stamp()?;
         self.index.checkpoint()?;
         self.rows.remove_older_journals(&state)?;
+        // A folder that is being adopted may still have files of any age, and one that is gone is not written to.
+        if self.lifecycle.adoption.is_none() && self.disk.standing != Standing::Gone {
+            let newest_ms = self.index.past().map_or(0, |past| past.newest_ms);
+            let age = FolderAge { index, newest_ms };
+            self.lifecycle.age_notes.write(self.disk.folder.root(), &state, age);
+        }
         Ok(true)
     }
 

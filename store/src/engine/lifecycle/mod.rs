@@ -9,7 +9,9 @@
 //! | `racy`, `racy_files` | read files again that may have changed unseen around the last stop |
 //! | `adopt`, `adoption` | *adoption*: compare files that have no rows with the log, to tell old copies from edits |
 //! | `renamed` | recognises files that the cluster has renamed since, during an adoption |
-//! | `existing_files` | asks about, merges or discards the files that only a joining node has |
+//! | `existing_files` | asks about, merges or discards the files that only a joining or returning node has |
+//! | `undecided` | tells those files from the edits that users make meanwhile |
+//! | `folder_age` | tells whether a returning folder is older than the history |
 //! | `first_files` | marks the files that were there before replication, so that no undo deletes them |
 //! | `filling` | knows when a new folder has had all files |
 //! | `outage`, `outage_recovery` | detect a power outage, and restore the files that it damaged |
@@ -37,6 +39,7 @@ mod file_recovery;
 mod filling;
 mod first_files;
 mod first_look;
+mod folder_age;
 mod kept_log;
 pub(super) mod lost;
 pub(super) mod open_index;
@@ -56,6 +59,7 @@ mod renamed;
 mod second_copy;
 mod startup;
 mod tick;
+mod undecided;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -64,10 +68,11 @@ use pickbox_types::record::FileId;
 use pickbox_types::stat::Stat;
 use pickbox_types::time::Time;
 
-use self::adoption::Adoption;
+use self::adoption::{Adoption, ExistingFilesPolicy};
 use self::catchup::StateTransfer;
 use self::checkpoint_state::{CheckpointState, Unsynced};
 use self::first_look::FirstLook;
+use self::folder_age::AgeNotes;
 use self::kept_log::KeptLog;
 use self::outage::Outage;
 use self::own_writes::OwnWrites;
@@ -103,12 +108,23 @@ pub(super) enum Filling {
     Over,
 }
 
+/// What an adoption needs to know of the start of this run, if it begins later.
+#[derive(Clone, Copy, Debug, Default)]
+struct Start {
+    /// `--merge` or `--discard-local`.
+    flag: ExistingFilesPolicy,
+    /// By the clock that stamps files.
+    time: Time,
+}
+
 /// The state of start, checkpoints and state transfer.
 #[derive(Debug, Default)]
 pub(super) struct Lifecycle {
     pub(super) phase: StartPhase,
     /// The adoption of existing files, while it is in progress.
     pub(super) adoption: Option<Adoption>,
+    start: Start,
+    age_notes: AgeNotes,
     filling: Filling,
     /// Files that were made before this time were in the folder before it was replicated. `None` once they are all
     /// sent.
@@ -154,10 +170,6 @@ pub(super) struct Lifecycle {
 }
 
 impl Lifecycle {
-    pub(super) fn new(adoption: Option<Adoption>) -> Self {
-        Self { adoption, ..Self::default() }
-    }
-
     /// Whether a file was made before the adoption began, even if it has changed since.
     pub(super) fn predates_adoption(&self, stat: &Stat) -> bool {
         self.adoption.as_ref().is_some_and(|adoption| adoption.was_there(stat))

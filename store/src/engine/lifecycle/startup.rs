@@ -33,12 +33,14 @@ use crate::engine::git::LostLists;
 use crate::engine::inbound::Inbound;
 use crate::engine::keeping::{Keeping, backfill};
 use crate::engine::lifecycle::adoption::{self, ExistingFilesPolicy};
+use crate::engine::lifecycle::folder_age::AgeNotes;
 use crate::engine::lifecycle::lost::{has_used_state, was_set_aside};
 use crate::engine::lifecycle::options::EngineOptions;
-use crate::engine::lifecycle::{Lifecycle, StartPhase, filling};
+use crate::engine::lifecycle::{Lifecycle, Start, StartPhase, filling};
 use crate::engine::mounts::Mounts;
 use crate::engine::mounts::saves::Saves;
 use crate::engine::order::Order;
+use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::outbound::{Contents, Outbound};
 use crate::engine::past::ending::EndingSnapshots;
 use crate::engine::pending::Pending;
@@ -83,10 +85,10 @@ impl Engine {
         // A new node takes the mode of the folder itself from the others, if that is stricter. Otherwise users could
         // read files here that they cannot reach on the other hosts. A folder that was this node's before, founds the
         // cluster, or is merged with it, has the mode that its admin gave it. A stricter one could lock its users out.
-        // A founder always has the policy `Merge`. A folder that has only the mark of a former member counts as new: it
-        // may be a copy of another host's.
+        // A folder that has only the mark of a former member counts as new: it may be a copy of another host's.
         let is_new = standing == Standing::First
             && !owner.former
+            && !owner.is_founder()
             && options.existing_files != ExistingFilesPolicy::Merge;
         let mut engine = Self::new(options, index, standing, mark, journal)?;
         if is_new {
@@ -138,6 +140,7 @@ impl Engine {
         mark: Option<String>,
         journal: JournalFile,
     ) -> Result<Self, Fatal> {
+        let lifecycle = Self::first_lifecycle(&options, &index)?;
         let EngineOptions { me, name, incarnation, folder, state, history, .. } = options;
         let is_founding = founding_mark::exists(&state, options.newest)?;
         let mounts = Mounts::new(&folder, Saves::load(state.dir()?)?);
@@ -163,7 +166,7 @@ impl Engine {
             contents: Contents::default(),
             keeping: Keeping::default(),
             ending: EndingSnapshots::default(),
-            lifecycle: Lifecycle::new(adoption::under_way(&index)?),
+            lifecycle,
             databases: Databases::default(),
             writers: Writers::load(&index)?,
             lags: crate::engine::lag::Lags::default(),
@@ -180,6 +183,20 @@ impl Engine {
             order: Order::default(),
             metrics: Metrics::default(),
             index,
+        })
+    }
+
+    /// The lifecycle at a start, with the adoption that this run begins or continues.
+    fn first_lifecycle(options: &EngineOptions, index: &IndexDb) -> Result<Lifecycle, Fatal> {
+        let EngineOptions { folder, state, .. } = options;
+        let age_notes = AgeNotes::new(options.cluster);
+        // No age is noted during an adoption, so each of its runs reads the one that the folder came with.
+        let age = age_notes.read(folder.root(), &state.dir()?, !has_used_state(state)?)?;
+        Ok(Lifecycle {
+            adoption: adoption::under_way(index, age)?,
+            start: Start { flag: options.existing_files, time: wall_time(folder) },
+            age_notes,
+            ..Lifecycle::default()
         })
     }
 
@@ -344,11 +361,18 @@ impl Engine {
     /// The opening entry of this run is applied: from now on disk and log are compared.
     pub(in crate::engine) fn go_live(&mut self) -> Result<(), Fatal> {
         self.lifecycle.phase = StartPhase::Scanning;
+        // A power outage loses the rows of the files that were placed or sent just before it.
+        if self.lifecycle.outage.is_some() {
+            self.ask_after_long_absence()?;
+        }
         if let Some(former) = self.outbound.former.take() {
             // No entry had the proposal of the former run, but a state that was taken over from another node may
             // include it. Without their new bases, the next edits of its rows would conflict with this node's own
             // versions.
-            self.link_unseen(&former)?;
+            if !self.link_unseen(&former)?.is_empty() {
+                // The log shows no sign of some of them, but it may have forgotten that they were committed.
+                self.ask_after_long_absence()?;
+            }
             former.rows.iter().flatten().for_each(|row| self.pending.land(row.id));
             self.note_flight(None);
         }

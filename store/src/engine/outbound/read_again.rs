@@ -67,10 +67,11 @@ impl Engine {
     fn note_look(&mut self, id: LocalId, row: &Placed, look: Look) -> Result<(), Fatal> {
         // A node that *adopts* a folder first compares the files that were in it with the log, so it waits for their
         // looks. It must not wait for a file outside the folder: that comes back only when placing goes on, which is
-        // after the adoption. Nor does it wait for a file that has changed since the adoption began (not `is_old`),
-        // which a busy program could keep up for ever.
-        let delays_adoption = row.seen.as_ref().is_some_and(|seen| self.is_old(seen))
-            && self.path_of_row(row.parent)?.is_some();
+        // after the adoption. Nor does it wait for a file that was written since the adoption began, which a busy
+        // program could keep up for ever. But if an operator decides about the file, only the look can show a write.
+        let is_old = row.seen.as_ref().is_some_and(|seen| self.is_old(seen));
+        let delays_adoption =
+            (is_old || self.is_up_for_decision(id, row)) && self.path_of_row(row.parent)?.is_some();
         self.pending.await_look(id, Look { delays_adoption, ..look });
         Ok(())
     }

@@ -195,7 +195,7 @@ impl Explanation {
             }
             Wait::AwaitsOperator => Self::new(
                 Reason::NotProposed,
-                "existed before the host joined, and differs from the cluster's files",
+                "existed before the host joined or returned, and differs from the cluster's files",
             )
             .action("start pickboxd with --merge or --discard-local")
             .reported(),

@@ -1,8 +1,16 @@
 //! Trap T19, fault 73: a node joins with a folder that is not empty.
 
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::time::Duration;
+
 use pickbox_fs::Folder;
+use pickbox_types::observation::{Observation, Seen, Sighting};
+use rustix::fs::{XattrFlags, setxattr};
+use rustix::io::Errno;
 
 use super::fleet::{Fleet, Way, rel, share};
+use super::tools::{change_attributes, let_the_clock_tick};
 use crate::engine::ExistingFilesPolicy;
 
 /// Three nodes; node 3 has just been let in, over a folder of its own: one file as the cluster has
@@ -53,14 +61,9 @@ fn new_files_do_not_delay_the_comparison_of_existing_ones() {
     fleet.settle();
     let engine = fleet.hosts[1].engine();
     assert!(engine.awaits_adoption_decision(), "the old file is being read");
-    // The clock that stamps files is coarse.
-    while {
-        fleet.hosts[1].write("new", &"n".repeat(40_000));
-        fleet.look(1);
-        let engine = fleet.hosts[1].engine();
-        let row = engine.resolve_local(&rel("new")).unwrap().unwrap();
-        engine.is_old(&engine.row(row).unwrap().unwrap().seen.unwrap())
-    } {}
+    let_the_clock_tick();
+    fleet.hosts[1].write("new", &"n".repeat(40_000));
+    fleet.look(1);
     assert_eq!(fleet.hosts[1].engine().pending.tickets().count(), 1, "only the old file");
     fleet.finish_offers(1);
     assert!(!fleet.hosts[1].engine().awaits_adoption_decision());
@@ -317,8 +320,7 @@ fn a_file_that_cannot_be_discarded_is_not_sent() {
         let obstacle = fleet.hosts[1].state().join("discarded/d");
         std::fs::create_dir_all(obstacle.parent().unwrap()).unwrap();
         std::fs::write(&obstacle, "").unwrap();
-        // The clock that stamps files is coarse.
-        std::thread::sleep(std::time::Duration::from_millis(20));
+        let_the_clock_tick();
         fleet.hosts[1].existing_files = ExistingFilesPolicy::Discard;
         fleet.start(1);
         fleet.converge();
@@ -332,6 +334,8 @@ fn a_file_that_cannot_be_discarded_is_not_sent() {
         if restarts {
             fleet.stop(1);
             std::fs::remove_file(&obstacle).unwrap();
+            // `chattr -i`, the remedy for an immutable file, has the same effect on its times.
+            change_attributes(&fleet.hosts[1].path("d/local"));
             fleet.start(1);
         } else {
             std::fs::remove_file(fleet.hosts[1].path("d/local")).unwrap();
@@ -340,5 +344,142 @@ fn a_file_that_cannot_be_discarded_is_not_sent() {
         fleet.assert_same();
         assert!(!fleet.hosts[0].path("d/local").exists());
         assert_eq!(obstacle.join("local").exists(), restarts);
+    }
+}
+
+/// What an admin or a tool does to a file without writing to it.
+const NO_WRITES: [fn(&Path); 5] = [
+    |path| std::fs::set_permissions(path, PermissionsExt::from_mode(0o600)).unwrap(),
+    |path| {
+        // Not every file system has attributes.
+        let _ = setxattr(path, "user.note", b"seen", XattrFlags::empty());
+    },
+    |path| std::fs::hard_link(path, path.with_extension("link")).unwrap(),
+    |path| std::fs::rename(path, path.with_extension("old")).unwrap(),
+    |path| {
+        let later = path.metadata().unwrap().modified().unwrap() + Duration::from_mins(1);
+        std::fs::File::open(path).unwrap().set_modified(later).unwrap();
+    },
+];
+const BROUGHT: [&str; 3] = ["d/differs", "only/here/file", "large-differs"];
+
+/// Restarts node 3 with `--discard-local`, and returns what the cluster has in the end.
+fn names_after_discarding(fleet: &mut Fleet) -> Vec<String> {
+    fleet.hosts[2].existing_files = ExistingFilesPolicy::Discard;
+    fleet.start(2);
+    while fleet.deliver(2) {}
+    fleet.walk(2);
+    fleet.converge();
+    fleet.assert_same();
+    let files = fleet.hosts[0].tree().into_iter().filter(|(_, what)| what.starts_with("file"));
+    files.map(|(name, _)| name).collect()
+}
+
+const THE_CLUSTERS: [&str; 5] = ["d/differs", "large-differs", "large-same", "same", "theirs"];
+
+#[test]
+fn only_a_write_releases_a_file_that_waits() {
+    for (number, change) in NO_WRITES.into_iter().enumerate() {
+        for is_running in [true, false] {
+            let mut fleet = fleet(ExistingFilesPolicy::Ask);
+            if !is_running {
+                fleet.stop(2);
+            }
+            let_the_clock_tick();
+            for path in BROUGHT {
+                change(&fleet.hosts[2].path(path));
+            }
+            if is_running {
+                fleet.converge();
+                assert!(fleet.hosts[2].engine().store_status().unwrap().held >= 3, "{number}");
+                fleet.kill(2);
+            }
+            assert_eq!(names_after_discarding(&mut fleet), THE_CLUSTERS, "{number} {is_running}");
+        }
+    }
+}
+
+#[test]
+fn a_file_that_is_written_while_it_waits_is_not_discarded() {
+    for is_running in [true, false] {
+        let mut fleet = fleet(ExistingFilesPolicy::Ask);
+        if !is_running {
+            fleet.stop(2);
+        }
+        let_the_clock_tick();
+        // It keeps its inode and its size.
+        fleet.hosts[2].write("only/here/file", "saved since");
+        fleet.hosts[2].write("only/here/new", "made since");
+        if is_running {
+            fleet.converge();
+            fleet.stop(2);
+        }
+        let names = names_after_discarding(&mut fleet);
+        assert_eq!(names.len(), THE_CLUSTERS.len() + 2, "{names:?}");
+        assert_eq!(fleet.hosts[0].read("only/here/file"), "saved since");
+    }
+}
+
+#[test]
+fn a_file_of_the_cluster_is_not_discarded_with_the_directory_that_it_was_moved_to() {
+    let mut fleet = fleet(ExistingFilesPolicy::Ask);
+    fleet.stop(2);
+    std::fs::rename(fleet.hosts[2].path("same"), fleet.hosts[2].path("only/here/same")).unwrap();
+    let names = names_after_discarding(&mut fleet);
+    assert_eq!(names, ["d/differs", "large-differs", "large-same", "only/here/same", "theirs"]);
+}
+
+/// Node 2 has joined with the file `dump`, and has not walked its folder yet.
+fn before_the_walk(rule: ExistingFilesPolicy) -> Fleet {
+    let mut fleet = Fleet::new(2);
+    fleet.kill(1);
+    share(&mut fleet, 0, "same", "same");
+    std::fs::remove_dir_all(fleet.hosts[1].state()).unwrap();
+    std::fs::create_dir(fleet.hosts[1].state()).unwrap();
+    fleet.hosts[1].write("same", "same");
+    fleet.hosts[1].write("dump", "outdated");
+    let_the_clock_tick();
+    fleet.hosts[1].existing_files = rule;
+    fleet.start(1);
+    while fleet.deliver(1) {}
+    let_the_clock_tick();
+    fleet
+}
+
+#[test]
+fn a_change_before_the_first_look_releases_no_file() {
+    for change in NO_WRITES {
+        let mut fleet = before_the_walk(ExistingFilesPolicy::Discard);
+        change(&fleet.hosts[1].path("dump"));
+        change_attributes(&fleet.hosts[1].path("same"));
+        fleet.walk(1);
+        fleet.converge();
+        fleet.assert_same();
+        assert_eq!(fleet.hosts[0].tree().into_keys().collect::<Vec<_>>(), ["same"]);
+        assert!(!fleet.hosts[1].state().join("discarded/same").exists());
+    }
+}
+
+#[test]
+fn making_a_file_readable_does_not_release_it() {
+    for rule in [ExistingFilesPolicy::Ask, ExistingFilesPolicy::Discard] {
+        let mut fleet = before_the_walk(rule);
+        let Some(Sighting::Saw(look)) = fleet.see(1, &rel("dump")) else { panic!("no look") };
+        let same = fleet.see(1, &rel("same")).unwrap();
+        fleet.sight(1, Sighting::WalkStarted(rel("")));
+        fleet
+            .sight(1, Sighting::Saw(Observation { seen: Seen::Unreadable(Errno::ACCESS), ..look }));
+        fleet.sight(1, same);
+        fleet.sight(1, Sighting::WalkDone { top: rel(""), complete: true });
+        fleet.checkpoint(1);
+        let status = fleet.hosts[1].engine().store_status().unwrap();
+        assert!(status.alarms[0].text.contains("1 files"), "{status:?}");
+        assert!(status.waiting.iter().any(|line| line.contains("dump")), "{status:?}");
+        change_attributes(&fleet.hosts[1].path("dump"));
+        fleet.converge();
+        assert!(!fleet.hosts[0].path("dump").exists());
+        let is_discarded = fleet.hosts[1].state().join("discarded/dump").exists();
+        assert_eq!(is_discarded, rule == ExistingFilesPolicy::Discard);
+        assert_eq!(fleet.hosts[1].engine().awaits_adoption_decision(), !is_discarded);
     }
 }

@@ -40,6 +40,7 @@ mod kept_log;
 mod lag;
 mod late_edits;
 mod locks;
+mod long_absence;
 mod lookups;
 mod mirrors;
 mod mistaken_identity;

@@ -38,3 +38,19 @@ pub(super) fn set_immutable(path: &Path, is_immutable: bool) -> bool {
     flags.set(IFlags::IMMUTABLE, is_immutable);
     ioctl_setflags(&file, flags).is_ok()
 }
+
+/// Sets the modes of a tree again, as `chmod -R` and `chown -R` do. That moves only the change times.
+pub(super) fn change_attributes(path: &Path) {
+    let metadata = fs::symlink_metadata(path).unwrap();
+    if metadata.is_dir() {
+        for entry in fs::read_dir(path).unwrap() {
+            change_attributes(&entry.unwrap().path());
+        }
+    }
+    fs::set_permissions(path, metadata.permissions()).unwrap();
+}
+
+/// Waits for longer than a tick of the clock that gives files their times.
+pub(super) fn let_the_clock_tick() {
+    std::thread::sleep(std::time::Duration::from_millis(20));
+}

@@ -21,7 +21,7 @@ const NOBODY: u32 = 65534;
 /// So many bytes of a secret in a row are a part of it.
 const WINDOW: usize = 16;
 /// Files of a state directory that hold no secret of a node: who it and its peers are, rows, notes.
-const NO_KEYS: [&str; 11] = [
+const NO_KEYS: [&str; 12] = [
     "founding.",
     "chunks.",
     "identity",
@@ -32,6 +32,7 @@ const NO_KEYS: [&str; 11] = [
     "run",
     "readmission",
     "sent",
+    "shown.",
     "stamp.",
 ];
 
