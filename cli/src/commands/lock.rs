@@ -18,6 +18,7 @@ use pickbox_supervisor::flags::checked_ttl;
 use pickbox_supervisor::{HeldLock, LockedEnd, TOKENS, run_while_held, take_in_turn};
 use pickbox_support::clock;
 use pickbox_support::terminal::shell_word;
+use pickbox_types::locks::granted_at;
 use pickbox_types::name::RelPath;
 
 use self::bystanders::Bystanders;
@@ -115,7 +116,7 @@ struct LockTurn {
 impl LockTurn {
     /// Waits for the last holder's changes. They were committed before the entry that granted this lock.
     fn wait(&self) -> Result<(), CliError> {
-        let step = Barrier::Wait(Some(self.lock.token()));
+        let step = Barrier::Wait(Some(granted_at(self.lock.token())));
         let trouble = self.hand_over(step, None).inspect_err(|_| {
             say("pickbox: the command was not run, because this host's folder is not up to date.");
         })?;

@@ -87,7 +87,7 @@ impl Namespace<'_, '_> {
             return Err(RuleRefusal::NeedsUpgrade);
         }
         let rules = if let RuleChange::Claim(pattern, token) = change {
-            let locked = self.locks().get(*token).map(|lock| lock.path.clone());
+            let locked = self.locks().usable(*token).map(|lock| lock.path.clone());
             let locked = locked
                 .filter(|it| Some(it) == pattern.path().as_ref())
                 .ok_or(RuleRefusal::NoLock)?;

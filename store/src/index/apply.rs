@@ -105,7 +105,11 @@ impl IndexDb {
         self.state.alerts.follow_members(|node| turnover.fate(node));
         self.state.members = members.clone();
         self.state.sessions.retain(members);
-        self.state.epoch = u32::try_from(members.epoch.get()).unwrap_or(u32::MAX);
+        let epoch = u32::try_from(members.epoch.get()).unwrap_or(u32::MAX);
+        if epoch > self.state.epoch && self.state.level >= Level::SAFETY {
+            self.state.locks.begin_epoch(epoch);
+        }
+        self.state.epoch = epoch;
         EntryResult::Members
     }
 

@@ -1,11 +1,14 @@
 //! Tests of entries, sessions, commits and pages.
 
-use pickbox_raft_core::ids::{Incarnation, Index, NodeId, Serial, Term};
+use pickbox_raft_core::ids::{Epoch, Incarnation, Index, NodeId, Serial, Term};
 use pickbox_raft_core::log::{Content, Entry, Payload};
 use pickbox_raft_core::members::{Member, MemberRole, Members};
 use pickbox_types::level::Level;
+use pickbox_types::locks::LockOp;
 use pickbox_types::op::{CHANGE_BYTES_MAX, Change, OPS_MAX, Op, Outcome};
+use pickbox_types::pattern::Pattern;
 use pickbox_types::record::FileId;
+use pickbox_types::rules::RuleChange;
 use redb::{ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
 
 use super::{Cursor, EntryResult, ImportError, IndexDb, IndexError, Received};
@@ -386,6 +389,29 @@ fn the_format_of_the_rows_goes_with_the_level() {
         again.apply(entry).unwrap();
     }
     assert_eq!(again.digest(), digest, "each entry by the rules of its time");
+}
+
+#[test]
+fn from_level_13_on_a_recovery_ends_the_use_of_locks_also_after_a_restart() {
+    for (level, base) in [(Level::UPKEEP, 0), (Level::SAFETY, 10_000_000_000_000)] {
+        let home = tempfile::tempdir().unwrap();
+        let path = home.path().join("index.redb");
+        let take = |path| Op::Lock(LockOp::Take { path: rel(path), ttl_ms: 5_000 });
+        let mut world = World::over(IndexDb::open(&path).unwrap());
+        world.outcome(1, Op::Raise(level));
+        world.outcome(1, take("before"));
+        let token = now(&world);
+        world.apply(Content::Members(Members { epoch: Epoch::new(1), ..members(&[1]) }));
+        world.index.checkpoint().unwrap();
+        let World { index, log, serials, next_ms } = world;
+        drop(index);
+        let mut world = World { index: IndexDb::open(&path).unwrap(), log, serials, next_ms };
+        let claim = RuleChange::Claim(Pattern::parse("/before").unwrap(), token);
+        world.outcome(1, Op::Rule(claim));
+        assert_eq!(world.index.rules().writers().count(), usize::from(base == 0));
+        let granted = world.outcome(1, take("after"));
+        assert_eq!(granted, Outcome::Locked { token: Index::new(base + now(&world).get()) });
+    }
 }
 
 /// An index that once held many files shrinks at a start, and keeps its content.

@@ -36,6 +36,8 @@ const SERVICES_FORMAT: u16 = 12;
 const PARTS_FORMAT: u16 = 13;
 /// The first format whose state row has their reports on attributes and settings, and their maintenance.
 const ATTRIBUTES_FORMAT: u16 = 14;
+/// The first format whose state row has the base of the locks' tokens.
+const TOKEN_BASE_FORMAT: u16 = 15;
 
 /// The number of records by kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -220,6 +222,9 @@ impl State {
                 row.extend(encode(self.services.maintenances())?);
                 row.extend(encode(&self.services.settings())?);
             }
+            if self.format >= TOKEN_BASE_FORMAT {
+                row.extend(encode(&self.locks.base())?);
+            }
             if self.mirrors_hash.is_some() {
                 row.extend(encode(self.mirrors.as_ref())?);
             }
@@ -269,6 +274,12 @@ impl State {
                 (settings, rest) =
                     postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
                 state.services.set_settings(settings);
+            }
+            if format >= TOKEN_BASE_FORMAT {
+                let base;
+                (base, rest) =
+                    postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
+                state.locks.set_base(base);
             }
             if !rest.is_empty() {
                 state.set_mirrors(decode(rest, WHAT)?)?;

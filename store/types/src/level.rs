@@ -38,7 +38,7 @@ impl Level {
     pub const DEFAULTS: Self = Self(11);
     /// The rule `defaults` has the value `0.6`. The log knows the attributes of services that are not replicated.
     pub const UPKEEP: Self = Self(12);
-    /// The level of version 0.8.0.
+    /// A forced recovery makes all earlier locks worthless, and gives later ones higher tokens.
     pub const SAFETY: Self = Self(13);
 
     /// The level after this one.

@@ -1,8 +1,11 @@
 //! Locks that programs hold on paths. They are agreed state, so every node refuses the same writes.
 //!
-//! The index of the entry that grants a lock is its token. A write must show tokens of locks that
+//! A lock's token is the index of the entry that grants it. A write must show tokens of locks that
 //! are still held, so a program that lost its lock without noticing writes nothing. Time plays no
 //! part here: the leader measures it, and proposes the end of a lock in an entry.
+//!
+//! After a forced recovery, the hosts that were given up may go on from the same entry, and grant
+//! locks at the same indices. So each epoch adds a *base* of its own to its tokens.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -17,6 +20,15 @@ use crate::name::RelPath;
 pub const LOCKS_BYTES_MAX: usize = 48 * 1024;
 /// Size of a lock without its path, rounded up.
 const LOCK_BYTES: usize = 32;
+/// The distance between the bases of two epochs. A log with 10,000 entries a second needs 30 years for it, and the
+/// tokens of 900 epochs are exact as JSON numbers.
+const TOKENS_PER_EPOCH: u64 = 10_000_000_000_000;
+
+/// The entry that granted the lock with this token.
+#[must_use]
+pub fn granted_at(token: Index) -> Index {
+    Index::new(token.get() % TOKENS_PER_EPOCH)
+}
 
 /// One lock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +44,7 @@ pub struct Lock {
 /// An operation on the locks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LockOp {
-    /// Takes a lock. An entry grants one lock at most, since its index is the token.
+    /// Takes a lock. An entry grants one lock at most, since its index makes the token.
     Take {
         /// The path to lock.
         path: RelPath,
@@ -79,24 +91,53 @@ impl LockOp {
 
 /// All held locks, by token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Locks(BTreeMap<Index, Lock>);
+pub struct Locks {
+    held: BTreeMap<Index, Lock>,
+    /// Added to the index of an entry for a token. Lower tokens are from before the last forced recovery.
+    #[serde(skip)]
+    base: Index,
+}
 
 impl Locks {
     /// All locks with their tokens.
     pub fn iter(&self) -> impl Iterator<Item = (Index, &Lock)> {
-        self.0.iter().map(|(token, lock)| (*token, lock))
+        self.held.iter().map(|(token, lock)| (*token, lock))
     }
 
     /// The lock with this token.
     #[must_use]
     pub fn get(&self, token: Index) -> Option<&Lock> {
-        self.0.get(&token)
+        self.held.get(&token)
     }
 
     /// Whether none is held.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.held.is_empty()
+    }
+
+    /// The base of the tokens, which is stored apart from the locks.
+    #[must_use]
+    pub fn base(&self) -> Index {
+        self.base
+    }
+
+    /// Takes up a stored base.
+    pub fn set_base(&mut self, base: Index) {
+        self.base = base;
+    }
+
+    /// A forced recovery has begun this epoch. No earlier lock can be renewed or used any more. It still keeps others
+    /// out until it expires, since its holder counts on the time that it was promised.
+    pub fn begin_epoch(&mut self, epoch: u32) {
+        let last = Index::MAX.get() / TOKENS_PER_EPOCH - 1;
+        self.base = Index::new(u64::from(epoch).min(last) * TOKENS_PER_EPOCH);
+    }
+
+    /// The lock with this token, if its holder may still use it.
+    #[must_use]
+    pub fn usable(&self, token: Index) -> Option<&Lock> {
+        self.held.get(&token).filter(|_| token >= self.base)
     }
 
     /// Applies the operation of entry `at`. Returns the token of the lock that it grants or
@@ -109,24 +150,28 @@ impl Locks {
             LockOp::Take { path, ttl_ms } => {
                 self.is_free(path, &[])?;
                 let lock = Lock { path: path.clone(), ttl_ms: bounded(*ttl_ms), renewed: at };
-                if self.0.contains_key(&at) || self.bytes() + bytes_of(&lock) > LOCKS_BYTES_MAX {
+                let token = Index::new(self.base.get().saturating_add(at.get()));
+                if self.held.contains_key(&token)
+                    || self.bytes() + bytes_of(&lock) > LOCKS_BYTES_MAX
+                {
                     return Err(FileRefusal::TooMuch);
                 }
-                self.0.insert(at, lock);
-                Ok(Some(at))
+                self.held.insert(token, lock);
+                Ok(Some(token))
             }
             LockOp::Renew { path, token, ttl_ms } => {
-                let lock = self.0.get_mut(token).filter(|lock| lock.path == *path);
+                self.are_held(&[*token])?;
+                let lock = self.held.get_mut(token).filter(|lock| lock.path == *path);
                 let lock = lock.ok_or(FileRefusal::NoLock)?;
                 (lock.ttl_ms, lock.renewed) = (bounded(*ttl_ms), at);
                 Ok(Some(*token))
             }
             LockOp::Release { path, token } => {
-                self.0.retain(|held, lock| held != token || lock.path != *path);
+                self.held.retain(|held, lock| held != token || lock.path != *path);
                 Ok(None)
             }
             LockOp::Expire { token, renewed } => {
-                self.0.retain(|held, lock| held != token || lock.renewed != *renewed);
+                self.held.retain(|held, lock| held != token || lock.renewed != *renewed);
                 Ok(None)
             }
         }
@@ -135,9 +180,9 @@ impl Locks {
     /// Whether all of these are held.
     ///
     /// # Errors
-    /// When one of them has ended.
+    /// When one of them has ended, or is from before a forced recovery.
     pub fn are_held(&self, tokens: &[Index]) -> Result<(), FileRefusal> {
-        let held = tokens.iter().all(|token| self.0.contains_key(token));
+        let held = tokens.iter().all(|token| self.usable(*token).is_some());
         if held { Ok(()) } else { Err(FileRefusal::NoLock) }
     }
 
@@ -150,7 +195,7 @@ impl Locks {
         let hinders = |(token, lock): &(&Index, &Lock)| {
             !tokens.contains(token) && (path.is_within(&lock.path) || lock.path.is_within(path))
         };
-        match self.0.iter().find(hinders) {
+        match self.held.iter().find(hinders) {
             Some((_, lock)) => Err(FileRefusal::Locked { path: lock.path.clone() }),
             None => Ok(()),
         }
@@ -160,13 +205,15 @@ impl Locks {
     #[must_use]
     pub fn are_sound(&self, upto: Index) -> bool {
         let is_sound = |(token, lock): (&Index, &Lock)| {
-            *token <= lock.renewed && lock.renewed <= upto && LOCK_TTL_MS.contains(&lock.ttl_ms)
+            let is_granted = token.get() <= self.base.get().saturating_add(lock.renewed.get());
+            is_granted && lock.renewed <= upto && LOCK_TTL_MS.contains(&lock.ttl_ms)
         };
-        self.bytes() <= LOCKS_BYTES_MAX && self.0.iter().all(is_sound)
+        let is_base = self.base < Index::MAX && granted_at(self.base) == Index::ZERO;
+        is_base && self.bytes() <= LOCKS_BYTES_MAX && self.held.iter().all(is_sound)
     }
 
     fn bytes(&self) -> usize {
-        self.0.values().map(bytes_of).sum()
+        self.held.values().map(bytes_of).sum()
     }
 }
 
@@ -230,6 +277,44 @@ mod tests {
         assert_eq!(locks.apply(&renew("a", at(3)), at(9)), Err(FileRefusal::NoLock));
         let release = LockOp::Release { path: rel("a"), token: at(3) };
         assert_eq!(locks.apply(&release, at(9)), Ok(None), "it is given back already");
+    }
+
+    #[test]
+    fn a_lock_from_before_a_recovery_only_keeps_others_out_until_it_ends() {
+        let mut locks = Locks::default();
+        locks.apply(&take("a"), at(3)).unwrap();
+        locks.begin_epoch(1);
+        let renew = LockOp::Renew { path: rel("a"), token: at(3), ttl_ms: 1 };
+        assert_eq!(locks.apply(&renew, at(5)), Err(FileRefusal::NoLock));
+        assert_eq!(locks.are_held(&[at(3)]), Err(FileRefusal::NoLock));
+        assert_eq!(locks.apply(&take("a"), at(6)), Err(FileRefusal::Locked { path: rel("a") }));
+        locks.apply(&LockOp::Expire { token: at(3), renewed: at(3) }, at(7)).unwrap();
+        assert_eq!(locks.apply(&take("a"), at(8)), Ok(Some(at(10_000_000_000_008))));
+        assert!(locks.are_sound(at(8)));
+    }
+
+    proptest::proptest! {
+        /// Both sides of a recovery go on from the same entry, and each grants a lock on the same path.
+        #[test]
+        fn no_token_of_the_side_that_was_given_up_counts_or_is_higher(
+            epoch in 0_u32..900,
+            old_entry in 1..TOKENS_PER_EPOCH,
+            new_entry in proptest::option::of(1..TOKENS_PER_EPOCH),
+        ) {
+            let new_entry = at(new_entry.unwrap_or(old_entry));
+            let mut old = Locks::default();
+            old.begin_epoch(epoch);
+            let mut new = old.clone();
+            new.begin_epoch(epoch + 1);
+            let stale = old.apply(&take("a"), at(old_entry)).unwrap().unwrap();
+            let token = new.apply(&take("a"), new_entry).unwrap().unwrap();
+            assert!(stale < token && token.get() < 1 << 53);
+            assert_eq!(granted_at(token), new_entry);
+            let renew = LockOp::Renew { path: rel("a"), token: stale, ttl_ms: 1 };
+            assert_eq!(new.apply(&renew, new_entry.next()), Err(FileRefusal::NoLock));
+            new.apply(&LockOp::Release { path: rel("a"), token: stale }, new_entry.next()).unwrap();
+            assert_eq!(new.are_held(&[token]), Ok(()));
+        }
     }
 
     #[test]

@@ -140,7 +140,7 @@ pub struct MemberReading {
 /// A lock that the driver renews.
 #[derive(Clone, Debug)]
 pub struct LockReading {
-    /// The index of the entry that granted it.
+    /// Its token, which is higher than that of each earlier lock.
     pub token: Index,
     /// It cannot have expired before this time.
     pub safe_until: Time,

@@ -7,7 +7,7 @@ use pickbox_admin::Code;
 use pickbox_admin::files::LockReport;
 use pickbox_raft_core::ids::Index;
 use pickbox_types::name::Name;
-use pickbox_types::services::TurnReport;
+use pickbox_types::services::{ServiceRecord, Turn as ServiceTurn, TurnReport};
 use pickbox_types::writers::standbys_path;
 use twox_hash::XxHash3_64;
 
@@ -49,20 +49,23 @@ fn path() -> RelPath {
     RelPath::new("wiki").unwrap()
 }
 
+fn assignment() -> Assignment {
+    Assignment {
+        node: "here".to_owned(),
+        path: path(),
+        ttl: TTL,
+        name: None,
+        stop_timeout: TTL,
+        setup: HostCondition::default(),
+    }
+}
+
 impl Run {
     fn of(seed: u64) -> Self {
         let mut run = Self { seed, ..Self::default() };
         run.ahead = run.pick(&[0, 1, 2]);
         let stop_at = run.draw(STOP_WITHIN);
-        let assignment = Assignment {
-            node: "here".to_owned(),
-            path: path(),
-            ttl: TTL,
-            name: None,
-            stop_timeout: TTL,
-            setup: HostCondition::default(),
-        };
-        let (mut supervisor, mut action) = Supervisor::start(assignment);
+        let (mut supervisor, mut action) = Supervisor::start(assignment());
         for number in 0..STOP_WITHIN * 2 {
             let before = run.readings.clone();
             run.readings.is_told_to_stop = number >= stop_at;
@@ -257,6 +260,32 @@ fn a_lock_that_runs_out_is_abandoned_with_an_error() {
         let is_abandoned = last.effects == [Effect::AbandonLock] && run.result.as_ref()?.is_err();
         (run.is_overdue && last.failure.is_none()).then_some(is_abandoned)
     });
+}
+
+#[test]
+fn a_writer_stops_without_a_release_once_the_log_names_another() {
+    let assignment = assignment();
+    let lock = LockReading { token: TOKEN, safe_until: TTL, trouble: None };
+    let next = |node: &str, token| {
+        let turn = ServiceTurn { node: node.to_owned(), token, ..ServiceTurn::default() };
+        let record = ServiceRecord { turns: vec![turn], ..ServiceRecord::new(path()) };
+        let readings =
+            Readings { lock: Some(lock.clone()), record: Some(record), ..Readings::default() };
+        let role = Some(Role::Writer(Box::default()));
+        let mut supervisor = Supervisor { assignment: assignment.clone(), role };
+        [(); 3].map(|()| supervisor.step(Event::Done, &readings))
+    };
+    for (node, token) in [("here", TOKEN), ("there", TOKEN.previous())] {
+        let [.., step] = next(node, token);
+        assert!(matches!(step.next, Next::Perform(Action::WatchService(_))), "{step:?}");
+    }
+    for token in [TOKEN, TOKEN.next()] {
+        let [_, end, exit] = next("there", token);
+        assert!(matches!(end.next, Next::Perform(Action::EndService)), "{end:?}");
+        assert_eq!(exit.effects, [Effect::AbandonLock]);
+        let Next::Exit(Err(error)) = exit.next else { panic!("{exit:?}") };
+        assert!(error.to_string().contains("there is the writer of wiki now"), "{error}");
+    }
 }
 
 #[test]

@@ -54,6 +54,8 @@ pub(super) struct Turn {
     /// The move for which the changes are being sent ahead.
     preparing: Option<Index>,
     stop: Option<Stop>,
+    /// The writer that the log has named in place of this host.
+    successor: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -64,7 +66,7 @@ enum Stage {
     Running,
     /// The processes that are left of the service are being ended.
     Ending(Result<ExitStatus, CliError>),
-    /// The same, because the lock is running out.
+    /// The same, because the lock is running out, or the log names another writer.
     Abandoning,
     /// The addresses are being removed, after `Ending` with this result, or else after `Abandoning`.
     DroppingAddresses(Option<Result<ExitStatus, CliError>>),
@@ -104,6 +106,9 @@ impl Turn {
     }
 
     pub(super) fn step(mut self, event: Event, context: &mut Context<'_>) -> Transition {
+        if self.successor.is_none() {
+            self.successor = successor(context).map(str::to_owned);
+        }
         match (std::mem::take(&mut self.stage), event) {
             (Stage::StartingGuard | Stage::Ending(_), Event::Failed(error)) => {
                 self.leave(Some(Err(error)), context)
@@ -117,6 +122,9 @@ impl Turn {
             (Stage::StartingGuard | Stage::TakingAddresses, _) => {
                 self.enter(Stage::Running, Action::StartService(safe_until(context.readings)))
             }
+            (Stage::Running, _) if self.successor.is_some() => {
+                self.enter(Stage::Abandoning, Action::EndService)
+            }
             (Stage::Running, Event::Exited(status)) => self.end(Ok(status)),
             (Stage::Running, _) => self.watch(context),
             (Stage::Abandoning, _) => self.leave(None, context),
@@ -124,7 +132,7 @@ impl Turn {
                 self.start_again(&end, context)
             }
             (Stage::Ending(end), _) => self.leave(Some(end), context),
-            (Stage::DroppingAddresses(None), _) => abandon(context),
+            (Stage::DroppingAddresses(None), _) => self.abandon(context),
             (Stage::DroppingAddresses(Some(end)), _) => self.flush(end, context),
             (Stage::Flushing { end, until }, _) => match flush_result(until, context.readings) {
                 Some(sent) => self.conclude(end, sent, context),
@@ -153,8 +161,28 @@ impl Turn {
                 self.enter(Stage::DroppingAddresses(end), Action::DropAddresses)
             }
             Some(end) => self.flush(end, context),
-            None => abandon(context),
+            None => self.abandon(context),
         }
+    }
+
+    /// Gives up a lock that was not renewed in time, or that is another host's. A release would only wait for the same
+    /// daemon, or would end that host's turn.
+    fn abandon(self, context: &mut Context<'_>) -> Transition {
+        context.effects.push(Effect::AbandonLock);
+        let Assignment { path, ttl, .. } = context.assignment;
+        let why = if let Some(writer) = self.successor {
+            format!("{writer} is the writer of {path} now")
+        } else {
+            let trouble = context.readings.lock.as_ref().and_then(|lock| lock.trouble.as_deref());
+            format!(
+                "its lock could not be renewed within {} s: {}. Another host may take over",
+                ttl.as_secs(),
+                trouble.unwrap_or("the daemon did not answer, or this process was suspended")
+            )
+        };
+        Transition::Exit(Err(CliError::Cluster(format!(
+            "The service was stopped, because {why}. Start this command again to stand by."
+        ))))
     }
 
     fn start_again(
@@ -392,16 +420,13 @@ fn release(exit: Option<Result<Outcome, CliError>>, context: &mut Context<'_>) -
     exit.map_or_else(|| Standby::default().rest(Duration::ZERO), Transition::Exit)
 }
 
-/// Gives up a lock that was not renewed in time. A release would only wait for the same daemon.
-fn abandon(context: &mut Context<'_>) -> Transition {
-    context.effects.push(Effect::AbandonLock);
-    let why = context.readings.lock.as_ref().and_then(|lock| lock.trouble.as_deref());
-    Transition::Exit(Err(CliError::Cluster(format!(
-        "The service was stopped, because its lock could not be renewed within {} s: {}. Another host may take over. \
-         Start this command again to stand by.",
-        context.assignment.ttl.as_secs(),
-        why.unwrap_or("the daemon did not answer, or this process was suspended")
-    ))))
+/// The host that the log names as the writer in place of this one. The lock alone does not show that below level 13:
+/// after a forced recovery, a host that is taken back can have the very token of the new writer.
+fn successor<'a>(context: &Context<'a>) -> Option<&'a str> {
+    let own = context.readings.lock.as_ref()?.token;
+    let last = context.readings.record.as_ref()?.turns.last()?;
+    // An earlier turn is only old news, as from a daemon that has just restarted.
+    (last.token >= own && last.node != context.assignment.node).then_some(last.node.as_str())
 }
 
 /// Whether SIGHUP, SIGINT or SIGTERM ended a command. Containers, shells and Java report the signal as an exit code.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ServiceAction, ServiceEntry, ServiceRefusal, TurnReport};
 use crate::cuts::CutMode;
+use crate::locks::granted_at;
 use crate::name::RelPath;
 use crate::turnover::HostFate;
 use crate::writers::Writer;
@@ -331,7 +332,8 @@ impl ServiceRecord {
         let next_tokens = self.turns.iter().skip(1).map(|it| Some(it.token)).chain([None]);
         self.turns.iter().zip(next_tokens).any(|(turn, next)| {
             let length_ms = turn.ended_ms.unwrap_or(wall_ms).saturating_sub(turn.began_ms);
-            next.map_or(turn.cuts == CutMode::On, |next| first < next) && length_ms >= STEADY_MS
+            next.map_or(turn.cuts == CutMode::On, |next| first < granted_at(next))
+                && length_ms >= STEADY_MS
         })
     }
 
