@@ -477,7 +477,11 @@ fn look_up(address: &str, cancelled: &AtomicBool) -> Result<Vec<SocketAddr>, Fai
     Err(Failure::Passing("the name server does not answer".to_owned()))
 }
 
-fn pause(wait: Duration, cancelled: &AtomicBool) -> Result<(), JoinError> {
+/// Waits between two steps of a join.
+///
+/// # Errors
+/// When the join is cancelled meanwhile.
+pub fn pause(wait: Duration, cancelled: &AtomicBool) -> Result<(), JoinError> {
     let until = clock::now() + wait;
     loop {
         if cancelled.load(Ordering::SeqCst) {

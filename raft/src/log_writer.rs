@@ -18,13 +18,14 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError};
 use pickbox_raft_core::event::{LogOp, LogRead, ReadPurpose};
 use pickbox_raft_core::ids::{Index, IoSeq};
 use pickbox_raft_core::log::Entry;
+use pickbox_raft_core::supersession::LaterEpochs;
 use pickbox_support::clock;
 
 use crate::disk::{Disk, RealDisk};
 use crate::handoff::{Inlet, Outlet};
 use crate::net::Vouched;
-use crate::roster;
 use crate::wal::{Maintained, Wal, WalCounters, WalError};
+use crate::{roster, superseded};
 
 /// Largest number of jobs in one batch.
 pub const BATCH_JOBS_MAX: usize = 1024;
@@ -52,6 +53,8 @@ pub enum Job {
     Remember(Vouched),
     /// Store the list of members of a witness that was dismissed. The answer is a [`LogEvent::Dismissed`].
     Dismiss(Vouched),
+    /// Store the later epochs that keep this node stopped. A failure is answered with [`LogEvent::EpochsNotStored`].
+    StoreEpochs(LaterEpochs),
     /// Go on with [`Wal::erase`], and answer with its result.
     Erase {
         /// The last entry that is to go.
@@ -88,6 +91,8 @@ pub enum LogEvent {
         /// Whether the list is durable.
         is_stored: bool,
     },
+    /// A [`Job::StoreEpochs`] has failed.
+    EpochsNotStored,
     /// There is no disk space for the log. The jobs wait, nothing is lost, and the writer continues
     /// when there is space again.
     Full(String),
@@ -195,6 +200,12 @@ impl<D: Disk, J: Outlet<Job>, E: Inlet<LogEvent>> LogWriter<D, J, E> {
                 Job::Dismiss(peers) => {
                     self.tell(LogEvent::Dismissed { is_stored: self.remember(&peers) })?;
                 }
+                Job::StoreEpochs(later) => {
+                    if let Err(error) = superseded::store(self.wal.disk(), &later) {
+                        log::debug!("event=epochs_not_stored error={error:?}");
+                        self.tell(LogEvent::EpochsNotStored)?;
+                    }
+                }
                 Job::Erase { through, reply } => self.erase(through, &reply)?,
                 Job::Pulse(reply) => beat(&reply),
             }
@@ -251,7 +262,11 @@ impl<D: Disk, J: Outlet<Job>, E: Inlet<LogEvent>> LogWriter<D, J, E> {
                     io = later;
                     ops.extend(more);
                 }
-                Job::Read(_) | Job::Remember(_) | Job::Dismiss(_) | Job::Erase { .. } => {
+                Job::Read(_)
+                | Job::Remember(_)
+                | Job::Dismiss(_)
+                | Job::StoreEpochs(_)
+                | Job::Erase { .. } => {
                     // A read must not see later writes.
                     self.held.push_front(job);
                     break;

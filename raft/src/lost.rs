@@ -3,7 +3,10 @@
 //! The old state is never used again. It is kept for people to examine in `lost/raft/`, until the
 //! next one replaces it.
 
+use pickbox_raft_core::supersession::LaterEpochs;
+
 use crate::disk::{Disk, DiskError, DiskResult};
+use crate::superseded;
 
 const LOST: &str = "lost";
 const KEPT: &str = "lost/raft";
@@ -46,6 +49,8 @@ pub fn set_aside<D: Disk>(disk: &D) -> DiskResult<()> {
     }
     // The log must be gone before the identity, so that a new identity never finds an old log.
     sync(disk, &[KEPT, LOG, ""])?;
+    // Without a log, the former member cannot run again. The new one may be of the same epoch, and must not be stopped.
+    superseded::store(disk, &LaterEpochs::default())?;
     disk.rename(IDENTITY, &kept_identity)?;
     sync(disk, &[KEPT, LOST, ""])
 }

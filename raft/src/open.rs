@@ -17,6 +17,7 @@ use pickbox_support::terminal::shell_word;
 
 use crate::api::Delivery;
 use crate::bulk::{Bulk, BulkEvent, BulkHandle};
+use crate::consensus::epochs::EpochWatch;
 use crate::consensus::port::LogPort;
 use crate::consensus::{Consensus, ConsensusParts, Handle};
 use crate::disk::{Disk, DiskError};
@@ -32,7 +33,7 @@ use crate::net::{LocalNode, Runs, Vouched};
 use crate::token::Token;
 use crate::trace::Tracer;
 use crate::wal::{self, Wal, WalError};
-use crate::{roster, runs, witness};
+use crate::{roster, runs, superseded, witness};
 
 /// Keeps in memory only what may be in flight, and hands over two full entries at a time. A slower
 /// peer gets its entries from the page cache.
@@ -303,6 +304,7 @@ pub fn open<D: Disk + Clone>(options: Options<'_, D>) -> Result<Parts<D>, Error>
         (acceptor_handle, bulk.control),
     );
     let (handle, commands) = Handle::new(waker.clone());
+    let later = superseded::load(&options.disk, me.epoch)?;
     let (log, jobs, events) = LogPort::new();
     let log_writer = LogWriter::new(wal, jobs, events, Box::new(move || waker.wake()));
     let parts = ConsensusParts {
@@ -311,6 +313,7 @@ pub fn open<D: Disk + Clone>(options: Options<'_, D>) -> Result<Parts<D>, Error>
         transport,
         commands,
         awaits_progress: handle.awaits_progress.clone(),
+        epochs: EpochWatch::new(me.epoch, later, handle.superseded.clone()),
         log,
         applied: applied.index,
         tracer: options.trace,

@@ -13,14 +13,15 @@ use pickbox_raft_core::ids::{Epoch, Index, LogPosition, NodeId};
 use pickbox_raft_core::limits::DEPARTED_MAX;
 use pickbox_raft_core::log::{Content, Entry, HardState};
 use pickbox_raft_core::members::{Departed, Member, MemberRole, Members};
+use pickbox_raft_core::supersession::LaterEpochs;
 
 use crate::disk::Disk;
 use crate::identity::{self, Identity};
 use crate::keys::KeyRing;
 use crate::net::Vouched;
 use crate::open::Error;
-use crate::roster;
 use crate::wal::{Options, Wal};
+use crate::{roster, superseded};
 
 /// Member numbers skipped when a cluster is founded anew.
 const NUMBERS_SKIPPED: u64 = 1000;
@@ -31,6 +32,7 @@ pub struct Survivor<D: Disk> {
     wal: Wal<D>,
     identity: Identity,
     restored: Restored,
+    later: LaterEpochs,
 }
 
 impl<D: Disk> fmt::Debug for Survivor<D> {
@@ -48,7 +50,8 @@ impl<D: Disk + Clone> Survivor<D> {
         let identity = Identity::load(&disk)?.ok_or(Error::NoState)?;
         let options = Options::new(identity::random_u64()?);
         let (wal, restored) = Wal::restore(disk.clone(), options)?;
-        Ok(Self { disk, wal, identity, restored })
+        let later = superseded::load(&disk, identity.epoch)?;
+        Ok(Self { disk, wal, identity, restored, later })
     }
 
     /// Its state directory.
@@ -81,13 +84,19 @@ impl<D: Disk + Clone> Survivor<D> {
         self.restored.members()
     }
 
-    /// Makes this node the only member of the cluster, in its next epoch. After a crash it can
-    /// simply be called again.
+    /// Whether it has stopped because the cluster was re-created without it.
+    #[must_use]
+    pub fn is_superseded(&self) -> bool {
+        self.later.latest().is_some()
+    }
+
+    /// Makes this node the only member of the cluster, in an epoch after all that it knows. After a
+    /// crash it can simply be called again.
     ///
     /// # Errors
     /// When the disk is full or failed.
     pub fn found_anew(mut self, address: &str) -> Result<Epoch, Error> {
-        let epoch = self.identity.epoch.next();
+        let epoch = self.later.latest().map_or(self.identity.epoch, |(_, later)| later).next();
         let term = self.restored.hard_state().term.next();
         let me = self.identity.node;
         // The epoch is stored first. If a crash follows, the old members are still in force, so
@@ -119,6 +128,7 @@ impl<D: Disk + Clone> Survivor<D> {
             LogOp::HardState(HardState { term, voted_for: Some(me) }),
             LogOp::Append(vec![Arc::new(entry)]),
         ])?;
+        superseded::store(&self.disk, &LaterEpochs::default())?;
         Ok(epoch)
     }
 
@@ -194,6 +204,16 @@ mod tests {
         assert_eq!(found.members().next_id, NodeId::new(1004));
         assert_eq!(found.members().epoch, Epoch::new(1));
         assert!(found.hard_state().term == Term::new(4));
+    }
+
+    #[test]
+    fn a_superseded_survivor_goes_past_the_epoch_that_stopped_it() {
+        let disk = survivor();
+        superseded::store(&disk, &LaterEpochs::unknown(Epoch::new(2))).unwrap();
+        let found = Survivor::open(disk.clone()).unwrap();
+        assert!(found.is_superseded());
+        assert_eq!(found.found_anew("127.0.0.1:8002").unwrap(), Epoch::new(4));
+        assert!(!Survivor::open(disk).unwrap().is_superseded());
     }
 
     /// Rotation: a key that was replaced, perhaps because it was stolen, is not listed again if the

@@ -4,36 +4,18 @@
 //! change of the members. At a start the log is known to be committed only up to the last
 //! checkpoint; without this file the node would admit members that were removed since.
 
-use std::io::IoSlice;
-
-use crate::disk::{Disk, DiskError, DiskFile, DiskResult};
+use crate::checked_file::{CheckedFile, Stored};
+use crate::disk::{Disk, DiskError, DiskResult};
 use crate::net::Vouched;
 
-const PATH: &str = "peers";
-const UNFINISHED: &str = "peers.tmp";
-const MAGIC: [u8; 8] = *b"PBOXPRS\n";
-/// Magic and CRC.
-const HEADER_BYTES: usize = 12;
-/// The longest possible file: 64 members and 64 tokens, each below 1 KiB.
-const BYTES_MAX: usize = 256 * 1024;
+const FILE: CheckedFile = CheckedFile { path: "peers", magic: *b"PBOXPRS\n" };
 
 /// Stores the members durably.
 ///
 /// # Errors
 /// When the disk is full or failed.
 pub(crate) fn store<D: Disk>(disk: &D, vouched: &Vouched) -> DiskResult<()> {
-    match disk.remove(UNFINISHED) {
-        Err(error) if !error.is_not_found() => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
-    let file = disk.create(UNFINISHED)?;
-    // Serializing our own types into memory cannot fail.
-    let body = postcard::to_vec(vouched).unwrap_or_default();
-    let crc = crc32fast::hash(&body).to_le_bytes();
-    file.write_at(&[IoSlice::new(&MAGIC), IoSlice::new(&crc), IoSlice::new(&body)], 0)?;
-    file.sync_data()?;
-    disk.rename(UNFINISHED, PATH)?;
-    disk.sync_dir("")
+    FILE.store(disk, vouched)
 }
 
 /// Loads the stored members, if there are any. A damaged file counts as missing: the node then
@@ -42,27 +24,14 @@ pub(crate) fn store<D: Disk>(disk: &D, vouched: &Vouched) -> DiskResult<()> {
 /// # Errors
 /// When the disk failed.
 pub(crate) fn load<D: Disk>(disk: &D) -> Result<Option<Vouched>, DiskError> {
-    let file = match disk.open(PATH) {
-        Err(error) if error.is_not_found() => return Ok(None),
-        file => file?,
-    };
-    let mut bytes = vec![0; BYTES_MAX];
-    let length = file.read_at(&mut bytes, 0)?;
-    let found = bytes.get(..length).and_then(decode);
-    if found.is_none() {
-        log::error!("event=peers_damaged file={PATH:?}");
-    }
-    Ok(found)
-}
-
-fn decode(bytes: &[u8]) -> Option<Vouched> {
-    let (header, body) = bytes.split_first_chunk::<HEADER_BYTES>()?;
-    let crc = header.strip_prefix(&MAGIC)?;
-    if crc != crc32fast::hash(body).to_le_bytes() {
-        return None;
-    }
-    let (vouched, rest): (Vouched, _) = postcard::take_from_bytes(body).ok()?;
-    (rest.is_empty() && vouched.members.is_sound()).then_some(vouched)
+    Ok(match FILE.load::<_, Vouched>(disk)? {
+        Stored::Absent => None,
+        Stored::Value(vouched) if vouched.members.is_sound() => Some(vouched),
+        Stored::Value(_) | Stored::Damaged => {
+            log::error!("event=peers_damaged file={:?}", FILE.path);
+            None
+        }
+    })
 }
 
 #[cfg(test)]
@@ -96,12 +65,12 @@ mod tests {
         }
         let disk = SimDisk::new();
         store(&disk, &vouched(1)).unwrap();
-        let whole = disk.peek(PATH).unwrap();
+        let whole = disk.peek(FILE.path).unwrap();
         for offset in 0..whole.len() {
             let mut damaged = whole.clone();
             damaged[offset] ^= 1;
-            assert_eq!(decode(&damaged), None, "flip at {offset}");
-            assert_eq!(decode(&whole[..offset]), None, "cut at {offset}");
+            assert_eq!(FILE.decode::<Vouched>(&damaged), None, "flip at {offset}");
+            assert_eq!(FILE.decode::<Vouched>(&whole[..offset]), None, "cut at {offset}");
         }
     }
 }

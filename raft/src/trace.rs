@@ -222,6 +222,7 @@ const fn name(event: &CoreEvent) -> &'static str {
         CoreEvent::Unreachable(_) => "unreachable",
         CoreEvent::Arriving(_) => "arriving",
         CoreEvent::RoundTrip(_) => "round-trip",
+        CoreEvent::Superseded(_) => "superseded",
     }
 }
 

@@ -75,7 +75,7 @@ impl StatusReport {
             rows.extend(node.hooks().iter().map(|hook| node.hook_row(hook)));
         }
         let sides = [[Side::Left; 3], [Side::Right; 3]].concat();
-        (rows.len() > 1 && !self.is_removed).then(|| table(&rows, &sides))
+        (rows.len() > 1 && !self.is_excluded()).then(|| table(&rows, &sides))
     }
 }
 

@@ -47,7 +47,7 @@ impl StatusReport {
     /// The table of the mirrors; `None` if there are none. Of many, those that are not current come first.
     #[must_use]
     pub fn mirrors_text(&self, adviser: &Adviser) -> Option<String> {
-        if self.mirrors.is_empty() || self.is_removed {
+        if self.mirrors.is_empty() || self.is_excluded() {
             return None;
         }
         let (count, mut shown) = (self.mirrors.len(), Vec::from_iter(&self.mirrors));

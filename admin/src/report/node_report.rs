@@ -113,7 +113,7 @@ impl StatusReport {
     /// down.
     #[must_use]
     pub fn nodes_text(&self) -> String {
-        if self.is_removed || self.role == Role::Mirror {
+        if self.is_excluded() || self.role == Role::Mirror {
             return String::new();
         }
         let head = [

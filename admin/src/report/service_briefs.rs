@@ -60,7 +60,7 @@ impl ServiceBrief {
     /// One for each service of a report. `listed` is the answer to `SERVICE LIST`; without that there are no addresses.
     #[must_use]
     pub fn all(report: &StatusReport, listed: &[ListedService]) -> Vec<Self> {
-        let services = report.writers.iter().filter(|it| it.is_service && !report.is_removed);
+        let services = report.writers.iter().filter(|it| it.is_service && !report.is_excluded());
         let brief = |status: &WriterStatus| {
             let directory = status.service.as_ref().map(|it| &it.directory);
             let own = listed.iter().find(|it| Some(&it.record.directory) == directory);

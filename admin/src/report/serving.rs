@@ -1,6 +1,9 @@
 //! What a host can still do without a majority: serve its folder. And what a cluster of two voters should know
 //! about that beforehand.
 
+use pickbox_types::node_status::NodeStatus;
+
+use crate::report::problems::ProblemKind;
 use crate::report::status::StatusReport;
 pub use crate::report::unservable::Unservable;
 
@@ -16,6 +19,18 @@ impl StatusReport {
     #[must_use]
     pub fn is_excluded(&self) -> bool {
         self.is_removed || self.unservable == Some(Unservable::Excluded)
+    }
+
+    /// Why the node must rejoin and how, if it must.
+    pub(crate) fn exclusion_words(&self) -> Option<String> {
+        if self.is_removed {
+            return Some(self.removed_words());
+        }
+        let why = self.unservable.filter(|why| *why == Unservable::Excluded)?;
+        let own = self.nodes.iter().filter(|node| node.node_id == self.node_id);
+        let mut alarms = own.flat_map(|node| &node.vitals).flat_map(NodeStatus::alarms);
+        let alarm = alarms.find(|alarm| alarm.kind == ProblemKind::Excluded);
+        Some(alarm.map_or_else(|| why.to_string(), |alarm| alarm.text))
     }
 
     /// For a cluster with exactly two voters: what stops without one of them, and how to go on.
@@ -57,6 +72,17 @@ mod tests {
             assert!(StatusReport { unservable: Some(why), ..healthy() }.unserving().is_some());
         }
         assert_eq!(serde_json::from_str::<Unservable>("\"new\"").unwrap(), Unservable::Other);
+    }
+
+    #[test]
+    fn a_host_that_was_left_behind_is_not_ready_and_has_no_other_problem() {
+        let mut report = StatusReport { unservable: Some(Unservable::Excluded), ..healthy() };
+        assert!(report.unready().is_some(), "even as the only voter");
+        (report.leader_id, report.members[1].connected) = (None, false);
+        let report = report.judged();
+        let kinds: Vec<_> = report.reasons.iter().map(|problem| problem.kind).collect();
+        assert_eq!(kinds, [ProblemKind::Excluded]);
+        assert!(report.verdict_line().starts_with("DEGRADED  node1 was left behind"));
     }
 
     #[test]

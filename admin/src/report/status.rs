@@ -335,8 +335,8 @@ impl StatusReport {
     #[must_use]
     pub fn unready(&self) -> Option<String> {
         let behind = self.commit_index.saturating_sub(self.applied_index);
-        if self.is_removed {
-            Some(self.removed_words())
+        if self.is_excluded() {
+            self.exclusion_words()
         } else if self.leader_id.is_none() {
             Some(
                 "there is no leader: a majority of the voting hosts cannot be reached, or an \
@@ -438,10 +438,11 @@ impl StatusReport {
         }
         let digest =
             self.root_digest.get(..8).map_or(self.root_digest.clone(), |head| format!("{head}.."));
-        if self.is_removed {
+        if self.is_excluded() {
             // It knows nothing current about the others.
             let (verdict, node, index) = (self.verdict(), &self.node_id, self.placed_index);
-            return format!("{verdict}  {node} was removed  index {index} here  root {digest}");
+            let fate = if self.is_removed { "was removed" } else { "was left behind" };
+            return format!("{verdict}  {node} {fate}  index {index} here  root {digest}");
         }
         format!(
             "{}  {}/{} nodes  index {}  root {digest}  {} pending  {} conflicts",

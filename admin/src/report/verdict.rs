@@ -20,7 +20,7 @@ use crate::report::status::{Role, StatusReport};
 pub enum ClusterVerdict {
     /// There is a leader, every member is reached, and nothing has waited for long or needs a person.
     Ok,
-    /// Changes are accepted, but the reasons need attention. Also the verdict of a node that was removed: only
+    /// Changes are accepted, but the reasons need attention. Also the verdict of a node that must rejoin: only
     /// the others know the state of the cluster.
     Degraded,
     /// There is no leader, or no majority of the voters is reached.
@@ -64,7 +64,7 @@ impl StatusReport {
             let hooks = self.nodes.iter().flat_map(NodeReport::hooks);
             let of_hooks = hooks.flat_map(|hook| of_hook(&self.node_id, hook));
             further.into_iter().chain(of_hooks).map(Problem::on_mirror).collect()
-        } else if self.is_removed {
+        } else if self.is_excluded() {
             of_members(&self)
         } else {
             let of_members = of_members(&self);

@@ -89,7 +89,8 @@ impl StatusReport {
     #[must_use]
     pub fn witness_state(&self) -> Option<WitnessState> {
         // A host that was removed knows nothing current about the others.
-        let MemberReport { node_id, address, .. } = self.witness().filter(|_| !self.is_removed)?;
+        let MemberReport { node_id, address, .. } =
+            self.witness().filter(|_| !self.is_excluded())?;
         let has_problem = self.reasons.iter().any(|it| !it.is_mirror && it.node_id == *node_id);
         let has_leader = self.leader_id.is_some();
         let state = if has_problem {

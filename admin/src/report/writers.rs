@@ -110,7 +110,7 @@ impl StatusReport {
             .filter_map(unknown)
             .chain(self.writers.iter().map(details))
             .collect();
-        (rows.len() > 1 && !self.is_removed).then(|| table(&rows, &[]) + &details)
+        (rows.len() > 1 && !self.is_excluded()).then(|| table(&rows, &[]) + &details)
     }
 }
 

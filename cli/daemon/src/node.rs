@@ -7,6 +7,7 @@ use pickbox_admin::{Code, Node, Refusal, Reply, Request, Ticket};
 use pickbox_raft::api::Command;
 use pickbox_store::checksums::Checksums;
 use pickbox_store::engine::CAT_PIECE_BYTES;
+use pickbox_types::files::FileQuery;
 use pickbox_types::name::RelPath;
 use pickbox_types::requests::{Answer, Freshness, Query, Request as Asked};
 use pickbox_types::services::ServiceOrder;
@@ -70,7 +71,7 @@ impl DaemonNode {
         Some(present.map(|it| it.record.directory).collect())
     }
 
-    /// Asks the engine. If a node that was removed from the cluster cannot do something, that is the reason.
+    /// Asks the engine. If a node that is out of the cluster cannot do something, that is the reason.
     fn ask(
         &self,
         query: Query,
@@ -78,17 +79,25 @@ impl DaemonNode {
         ticket: Ticket,
         read: impl FnOnce(Answer) -> Result<Reply, Refusal> + Send + 'static,
     ) {
+        if let Some(code) = code_when_superseded(&query).filter(|_| self.log.is_superseded()) {
+            return ticket.answer(Err(superseded(code)));
+        }
         let (is_barrier, log) = (query.is_barrier(), self.log.clone());
-        let reply =
-            Box::new(move |answer| {
-                let is_removed = || {
-                    let log = tell(|reply| log.send(Command::Status(reply)).is_ok());
-                    log.is_some_and(|log| log.is_removed)
-                };
-                ticket.answer(read(answer).map_err(|refusal| {
-                    if is_barrier && is_removed() { removed() } else { refusal }
-                }));
-            });
+        let reply = Box::new(move |answer| {
+            let is_removed = || {
+                let log = tell(|reply| log.send(Command::Status(reply)).is_ok());
+                log.is_some_and(|log| log.is_removed)
+            };
+            ticket.answer(read(answer).map_err(|refusal| {
+                if is_barrier && log.is_superseded() {
+                    superseded(Code::Blocked)
+                } else if is_barrier && is_removed() {
+                    removed()
+                } else {
+                    refusal
+                }
+            }));
+        });
         if let Err(error) =
             self.engine.try_send(self.checksums.translate(Asked { query, freshness, reply }))
         {
@@ -115,6 +124,29 @@ impl DaemonNode {
             status_report::of(own, facts, &store, others, (&log, &watch))
         });
     }
+}
+
+/// The code with which a node that a later epoch has stopped refuses a request at once. The engine would let it wait for
+/// a leader.
+fn code_when_superseded(query: &Query) -> Option<Code> {
+    match query {
+        // Its holder then stops now, and not only when the lock would expire.
+        Query::File(FileQuery::Lock { renew: Some(_), .. }) => Some(Code::NoLock),
+        Query::File(FileQuery::Lock { .. } | FileQuery::Once(_) | FileQuery::Transact(_))
+        | Query::Put { .. }
+        | Query::Remove { .. }
+        | Query::Flush { .. }
+        | Query::Wait { .. } => Some(Code::Blocked),
+        _ => None,
+    }
+}
+
+fn superseded(code: Code) -> Refusal {
+    Refusal::new(
+        code,
+        "the cluster was re-created without this host, so it replicates nothing and grants no locks; see \
+         `pickbox status` for how to go on",
+    )
 }
 
 fn removed() -> Refusal {

@@ -28,7 +28,7 @@ use serde_json::json;
 /// Recover a cluster that has permanently lost its majority. Without --force-new-cluster, the command shows how up
 /// to date this host is, and changes nothing. With it, this host becomes the only one in the cluster, so choose the
 /// most up-to-date host. When run as root, the command stops and starts the service, and prints the line that adds
-/// the next host or brings it back. A daemon without a service must be stopped first.
+/// the next host or brings it back. The other hosts stop their services as soon as they reach this one. A daemon without a service must be stopped first.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "recover")]
 pub(crate) struct RecoverArguments {
@@ -45,8 +45,8 @@ pub(crate) struct RecoverArguments {
     #[argh(switch)]
     force_new_cluster: bool,
 
-    /// with --force-new-cluster: go on although the witness does not answer, because it is permanently lost too. If it
-    /// ever runs again with its old state, it can form a second cluster with the lost host
+    /// with --force-new-cluster: go on although the witness does not answer, because it is lost too. If it returns
+    /// with the lost host, the two run the services again until one of them reaches this host
     #[argh(switch)]
     witness_lost: bool,
 
@@ -59,6 +59,8 @@ pub(crate) struct RecoverArguments {
 enum SurveyResult {
     /// It is this node.
     Here,
+    /// It is this node, which a later epoch has stopped. Starting it would give no majority.
+    SupersededHere,
     /// It runs.
     Runs(Standing),
     /// It does not answer, for this reason.
@@ -121,7 +123,8 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<Exit, CliError> {
         output::say(format_args!(
             "{done} Start it {start}. Then start each remaining daemon once with --join {address} --rejoin; a \
              daemon on another machine also needs --token-file with a token from `pickbox token create`. Their \
-             folders are kept, and files that differ become conflict copies."
+             folders are kept, and files that differ become conflict copies. `pickbox export --lost` then has their \
+             data of each service."
         ));
     }
     Ok(Exit::Ok)
@@ -183,8 +186,10 @@ fn recover(arguments: &RecoverArguments, state_dir: &Path) -> Result<Option<Recr
     let (me, last) = (survivor.identity(), survivor.last());
     let keys = KeyRing::load_or_create(survivor.disk());
     let keys = keys.map_err(|error| CliError::Cluster(error.to_string()))?;
-    let answer = |member: &Member| {
-        if member.id == me.node { SurveyResult::Here } else { ask(member, me, &keys) }
+    let answer = |member: &Member| match (member.id == me.node, survivor.is_superseded()) {
+        (true, true) => SurveyResult::SupersededHere,
+        (true, false) => SurveyResult::Here,
+        (false, _) => ask(member, me, &keys),
     };
     let answers: Vec<(&Member, SurveyResult)> =
         survivor.members().peers().map(|member| (member, answer(member))).collect();
@@ -215,7 +220,8 @@ fn recover(arguments: &RecoverArguments, state_dir: &Path) -> Result<Option<Recr
         Advice::Rejoin(name) => Err(CliError::Cluster(format!(
             "The cluster was already re-created, and {name} is a member of it. Run `pickbox setup FOLDER \
              --token-file FILE` here with a token from there. Without a service, start this daemon once with \
-             --rejoin and --join with the address of {name}."
+             --rejoin and --join with the address of {name}. To go on with the data of this host instead, stop each \
+             service of that cluster with `pickbox service stop` there, stop its daemons, and run this command again."
         ))),
         Advice::Other(name) => Err(CliError::Cluster(format!(
             "{name} has changes that this host lacks. Run `pickbox recover` there."
@@ -302,10 +308,8 @@ fn advise(
             member.id == id
                 && match answer {
                     SurveyResult::Here => true,
-                    SurveyResult::Runs(standing) => {
-                        is_it(standing, id) && (!id.is_witness() || helps(standing, last))
-                    }
-                    SurveyResult::Silent(_) => false,
+                    SurveyResult::Runs(standing) => is_it(standing, id) && helps(standing, last),
+                    SurveyResult::SupersededHere | SurveyResult::Silent(_) => false,
                 }
         })
     };
@@ -332,11 +336,13 @@ const fn order(at: LogPosition) -> (Term, Index) {
     (at.term, at.index)
 }
 
-/// Whether a witness counts for a majority with the server whose log ends at `last`.
-fn helps(witness: &Standing, last: LogPosition) -> bool {
-    // A witness that refuses this server, as after another one has dismissed it, names no term and no log.
-    let would_vote = witness.term > Term::ZERO && order(witness.last) <= order(last);
-    would_vote || witness.leader.is_some()
+/// Whether a member that answers counts for a majority with the server whose log ends at `last`.
+fn helps(member: &Standing, last: LogPosition) -> bool {
+    // A member names no term if it refuses this server, or if a later epoch has stopped it.
+    let takes_part = member.term > Term::ZERO;
+    // A server that is ahead can lead. A witness cannot, and votes for nobody who is behind it.
+    let is_in_the_way = member.node.is_witness() && order(member.last) > order(last);
+    (takes_part && !is_in_the_way) || member.leader.is_some()
 }
 
 /// Says so if the witness has entries that this server lacks: the other server went on alone.
@@ -373,8 +379,8 @@ fn dismiss_witnesses(
             ),
             Err(_) if arguments.witness_lost => {
                 output::say(format_args!(
-                    "Warning: the witness {name} was not told of the recovery. Never start it again with its old \
-                     state: delete its state directory."
+                    "The witness {name} was not told of the recovery. If it returns, it stops voting as soon as it \
+                     reaches this host."
                 ));
                 continue;
             }
@@ -428,6 +434,9 @@ fn in_words(survivor: &Survivor<RealDisk>, answers: &[(&Member, SurveyResult)]) 
         };
         let (at, state) = match answer {
             SurveyResult::Here => (Some(last), "stopped (this host)".to_owned()),
+            SurveyResult::SupersededHere => {
+                (Some(last), "left behind by a recovery (this host)".to_owned())
+            }
             SurveyResult::Runs(standing) if standing.node == member.id => {
                 let leads =
                     standing.leader.map_or("no leader".to_owned(), |id| format!("leader is {id}"));
@@ -468,7 +477,9 @@ fn in_json(
         .iter()
         .map(|(member, answer)| {
             let (state, last) = match answer {
-                SurveyResult::Here => ("here", Some(position(survivor.last()))),
+                SurveyResult::Here | SurveyResult::SupersededHere => {
+                    ("here", Some(position(survivor.last())))
+                }
                 SurveyResult::Runs(standing) if standing.node == member.id => {
                     ("runs", Some(position(standing.last)))
                 }
@@ -579,6 +590,28 @@ mod tests {
         assert_eq!(advice(at(3, 11), None), Advice::Here);
         assert_eq!(advice(at(4, 1), None), Advice::Here);
         assert_eq!(advice(at(0, 0), None), Advice::Here, "it refuses this server");
+    }
+
+    #[test]
+    fn hosts_that_a_later_epoch_has_stopped_are_no_majority() {
+        let me = Identity {
+            cluster: ClusterId::default(),
+            epoch: Epoch::ZERO,
+            node: NodeId::new(1),
+            name: "node1".to_owned(),
+        };
+        let all: Vec<Member> = (1..=3).map(member).collect();
+        let members =
+            Members { members: all.clone(), next_id: NodeId::new(4), ..Members::default() };
+        let advice = |here, term, last| {
+            let SurveyResult::Runs(standing) = runs(2, last) else { unreachable!() };
+            let other = SurveyResult::Runs(Standing { term: Term::new(term), ..standing });
+            let answers = [here, other, SurveyResult::Silent(String::new())];
+            advise(&me, &members, at(3, 10), &all.iter().zip(answers).collect::<Vec<_>>())
+        };
+        assert_eq!(advice(SurveyResult::SupersededHere, 3, at(3, 10)), Advice::Here);
+        assert_eq!(advice(SurveyResult::Here, 0, at(3, 10)), Advice::Here);
+        assert_eq!(advice(SurveyResult::Here, 0, at(3, 11)), Advice::Other("node2".into()));
     }
 
     /// The right survivor is the one with the highest last term, then index; with a majority there

@@ -37,6 +37,7 @@ impl Core {
             pending_reads,
             members_changed,
             announced,
+            is_superseded,
             fatal,
             out: _,
         } = self;
@@ -53,6 +54,7 @@ impl Core {
             .hash(hasher);
         (hard_state, log, commit, apply_queue, members_changed, announced, fatal).hash(hasher);
         round_trip.hash(hasher);
+        is_superseded.hash(hasher);
         journal.digest(*now, hasher);
         role.digest(*now, journal, hasher);
         for PendingRead { id, asked, deadline } in pending_reads {

@@ -47,7 +47,7 @@ impl Core {
                 RoleState::Candidate(candidate) => candidate.deadline = deadline,
                 RoleState::Leader(_) => {}
             }
-        } else if self.may_campaign() {
+        } else if self.may_campaign() && !self.is_superseded {
             let ballot = match self.config.pre_vote {
                 PreVote::On => Ballot::Pre,
                 PreVote::Off => Ballot::Real,

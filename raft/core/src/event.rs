@@ -77,6 +77,9 @@ pub enum CoreEvent {
     /// The time that a majority takes to answer. Election timeouts are at least a few times as
     /// long.
     RoundTrip(Duration),
+    /// Whether the cluster was [re-created without this node](crate::supersession). While it is, the node has no
+    /// leader, reads and sends no message, and does not campaign, even as the only voter.
+    Superseded(bool),
 }
 
 /// The same as [`CoreEvent`], for programs that know it by this name.
@@ -428,6 +431,8 @@ pub enum RoleReason {
     Removed,
     /// This node became a voter, or ceased to be one.
     MembersChanged,
+    /// The cluster was re-created without this node.
+    Superseded,
 }
 
 /// An impossible state. The node stops and reports it.

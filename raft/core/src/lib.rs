@@ -59,6 +59,7 @@ mod random;
 mod reads;
 mod restored;
 mod role;
+pub mod supersession;
 pub mod time;
 mod witness;
 

@@ -87,6 +87,8 @@ pub struct Core {
     pub(crate) members_changed: bool,
     /// The last state reported in [`Output::roles`].
     pub(crate) announced: (RoleName, Term, Option<NodeId>),
+    /// See [`CoreEvent::Superseded`].
+    pub(crate) is_superseded: bool,
     /// Set when the node must stop.
     pub(crate) fatal: Option<Fatal>,
     /// The caller's output during one step.
@@ -142,6 +144,7 @@ impl Core {
             pending_reads: Vec::new(),
             members_changed: false,
             announced: (RoleName::Follower, hard_state.term, None),
+            is_superseded: false,
             fatal: None,
             out: Output::default(),
         };
@@ -166,6 +169,10 @@ impl Core {
         if core::mem::take(&mut self.members_changed) {
             self.announce(RoleReason::MembersChanged);
             self.out.members_changed = Some(self.log.members().clone());
+        }
+        if self.is_superseded {
+            // Votes and acknowledgements from before may have waited for the disk.
+            self.out.messages.clear();
         }
         if self.fatal.is_some() {
             // A node that stops must send nothing that this step produced.
@@ -317,6 +324,7 @@ impl Core {
     fn dispatch(&mut self, event: CoreEvent) {
         match event {
             CoreEvent::Tick => self.on_tick(),
+            CoreEvent::Message(_) if self.is_superseded => {}
             CoreEvent::Message(message) => self.on_message(message),
             CoreEvent::Propose(proposal) => self.on_own_proposal(proposal),
             CoreEvent::ReadIndex(id) => self.on_own_read(id),
@@ -333,6 +341,12 @@ impl Core {
             CoreEvent::Unreachable(peer) => self.on_unreachable(peer),
             CoreEvent::Arriving(peer) => self.on_arriving(peer),
             CoreEvent::RoundTrip(time) => self.round_trip = time,
+            CoreEvent::Superseded(is_superseded) => {
+                self.is_superseded = is_superseded;
+                if is_superseded {
+                    self.become_follower(None, RoleReason::Superseded);
+                }
+            }
         }
     }
 

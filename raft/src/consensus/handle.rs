@@ -35,12 +35,27 @@ pub struct Handle {
     required: Arc<AtomicU16>,
     /// Whether committed entries wait for [`Command::Progress`]; set before the thread sleeps.
     pub(crate) awaits_progress: Arc<AtomicBool>,
+    /// See [`Handle::is_superseded`].
+    pub(crate) superseded: Arc<AtomicBool>,
 }
 
 impl Handle {
     pub(crate) fn new(waker: Waker) -> (Self, Receiver<Command>) {
         let (commands, inbox) = bounded(COMMANDS_MAX);
-        (Self { commands, waker, required: Arc::default(), awaits_progress: Arc::default() }, inbox)
+        let handle = Self {
+            commands,
+            waker,
+            required: Arc::default(),
+            awaits_progress: Arc::default(),
+            superseded: Arc::default(),
+        };
+        (handle, inbox)
+    }
+
+    /// Whether the cluster was re-created without this node, which therefore commits nothing.
+    #[must_use]
+    pub fn is_superseded(&self) -> bool {
+        self.superseded.load(Ordering::Acquire)
     }
 
     /// Sends a command and wakes the consensus thread if it sleeps. Reports about applied entries

@@ -37,6 +37,7 @@ use crate::trace::{Before, Tracer};
 
 mod apply_channel;
 mod audit;
+pub(crate) mod epochs;
 mod handle;
 mod idle_clock;
 mod idling;
@@ -53,6 +54,7 @@ mod witnessing;
 
 use apply_channel::ApplyChannel;
 use audit::Audit;
+use epochs::EpochWatch;
 pub use handle::{Closed, Handle};
 use idle_clock::IdleClock;
 use membership_requests::{
@@ -137,6 +139,7 @@ pub struct Consensus {
     outstanding: Outstanding,
     requests: MembershipRequests,
     rejections: Rejections,
+    epochs: EpochWatch,
     moves: Moves,
     /// The members that lack entries, while this node leads.
     lags: BTreeMap<NodeId, Lag>,
@@ -163,6 +166,7 @@ pub(crate) struct ConsensusParts {
     pub(crate) transport: Transport,
     pub(crate) commands: Receiver<Command>,
     pub(crate) awaits_progress: Arc<AtomicBool>,
+    pub(crate) epochs: EpochWatch,
     pub(crate) log: LogPort,
     pub(crate) applied: Index,
     pub(crate) tracer: Option<Tracer>,
@@ -173,7 +177,7 @@ impl Consensus {
         let (apply_channel, deliveries) = ApplyChannel::new();
         let incarnation = parts.transport.me().incarnation;
         let audit = Audit::new(parts.core.committed_members());
-        let consensus = Self {
+        let mut consensus = Self {
             core: parts.core,
             transport: parts.transport,
             commands: parts.commands,
@@ -189,6 +193,7 @@ impl Consensus {
             outstanding: Outstanding::default(),
             requests: MembershipRequests::default(),
             rejections: Rejections::default(),
+            epochs: parts.epochs,
             moves: Moves::default(),
             lags: BTreeMap::new(),
             reception: Reception::default(),
@@ -204,6 +209,9 @@ impl Consensus {
             metrics: Metrics::default(),
             witnessing: Witnessing::default(),
         };
+        if consensus.epochs.is_superseded() {
+            consensus.follow_supersession();
+        }
         (consensus, deliveries)
     }
 
@@ -232,8 +240,13 @@ impl Consensus {
         self.transport.turn(timeout, &mut self.incoming).map_err(Stop::Poll)?;
         // Reports did not wake this thread, and the answer to a heartbeat must have them.
         self.handle_commands();
+        self.epochs.see(self.transport.heard());
         for item in std::mem::take(&mut self.incoming) {
             self.on_transport_event(item)?;
+        }
+        if let Some(later) = self.epochs.take_news() {
+            self.log.order(Job::StoreEpochs(later));
+            self.follow_supersession();
         }
         self.handle_log_events()?;
         if self.now() >= self.core.deadline() {
@@ -252,6 +265,14 @@ impl Consensus {
         self.transport.flush(&mut self.incoming);
         self.apply_channel.flush();
         self.stop_if_due()
+    }
+
+    /// Stops the core if the cluster was re-created without this node, or lets it go on.
+    fn follow_supersession(&mut self) {
+        self.step(CoreEvent::Superseded(self.epochs.is_superseded()));
+        if let Some(text) = self.epochs.alarm(self.transport.me(), self.core.members()) {
+            log::error!("event=outcast text=\"{text}\"");
+        }
     }
 
     /// While this node leads, measures how long changes take to reach all members.
@@ -353,6 +374,9 @@ impl Consensus {
             TransportEvent::Refused(_, PermanentRejection::Cloned) if !self.is_chosen_run() => {
                 return Err(Stop::Cloned { members: Box::new(self.core.members().clone()) });
             }
+            TransportEvent::Refused(by, PermanentRejection::OtherEpoch(epoch)) => {
+                self.epochs.hear(by, epoch);
+            }
             TransportEvent::Refused(by, why) => {
                 let (me, follows) = (self.transport.me(), self.core.leader().is_some());
                 self.rejections.record(
@@ -413,6 +437,7 @@ impl Consensus {
                     self.step(CoreEvent::LogRead { purpose, entries });
                 }
                 LogEvent::Dismissed { is_stored } => self.on_dismissal_stored(is_stored),
+                LogEvent::EpochsNotStored => self.epochs.note_unstored(),
                 LogEvent::Full(text) => {
                     self.metrics.log_full += 1;
                     self.metrics.is_log_full = true;
@@ -706,10 +731,16 @@ impl Consensus {
     fn is_excluded(&self) -> bool {
         let (me, follows) = (self.transport.me(), self.core.leader().is_some());
         let context = RejectionContext { me, follows, now: clock::now() };
-        self.is_removed() || self.rejections.report_exclusion(context)
+        self.is_removed()
+            || self.epochs.is_superseded()
+            || self.rejections.report_exclusion(context)
     }
 
     fn alarms(&self) -> Vec<String> {
+        // The other refusals come from hosts of the same past, and add nothing.
+        if let Some(text) = self.epochs.alarm(self.transport.me(), self.core.members()) {
+            return vec![text];
+        }
         let me = self.core.id();
         let removed = self.core.committed_members().has_removed(me);
         let at = self.core.committed_members().departed.iter().find(|departed| departed.id == me);

@@ -127,12 +127,11 @@ impl Rejections {
 /// Says what happened and what to do; `None` when the other node has the problem.
 fn in_words(why: PermanentRejection, me: &LocalNode) -> Option<String> {
     match why {
-        // The other node is the one that was left behind.
-        PermanentRejection::OtherEpoch(theirs) if theirs <= me.epoch => None,
+        // `epochs.rs` judges that.
+        PermanentRejection::OtherEpoch(_) => None,
         // The advice below is for servers. The process of a witness says what to do.
         PermanentRejection::Removed(_)
         | PermanentRejection::UnknownKey
-        | PermanentRejection::OtherEpoch(_)
         | PermanentRejection::OldState
             if me.node.is_witness() =>
         {
@@ -146,14 +145,6 @@ fn in_words(why: PermanentRejection, me: &LocalNode) -> Option<String> {
              with a token from a host of the cluster. Without a service, start it once with --join \
              HOST:PORT --rejoin --token-file FILE",
             me.name, me.key
-        )),
-        PermanentRejection::OtherEpoch(theirs) => Some(format!(
-            "the cluster was re-created without this host (the cluster is at epoch {theirs}, \
-             this host at {}), so its folder is no longer replicated. To rejoin, run \
-             `pickbox setup FOLDER --token-file FILE` with a token from a host of the cluster. Without a \
-             service, start it once with --join HOST:PORT --rejoin (add --token-file FILE if \
-             that address is on another host)",
-            me.epoch
         )),
         PermanentRejection::Twin | PermanentRejection::Cloned => Some(format!(
             "another process with the state of {} is already connected to the cluster, so \
@@ -274,20 +265,5 @@ mod tests {
         rejections.record(one, PermanentRejection::UnknownKey, late);
         assert!(rejections.alarms(late)[0].contains("does not recognize the key"));
         assert!(rejections.0[&one].is_told);
-    }
-
-    /// checklist 136: only the node that was left behind is asked to join again.
-    #[test]
-    fn the_node_of_the_earlier_epoch_is_told() {
-        let (me, now) = (me(), clock::now());
-        let mut rejections = Rejections::default();
-        rejections.record(
-            NodeId::new(1),
-            PermanentRejection::OtherEpoch(Epoch::new(1)),
-            stand(&me, now),
-        );
-        assert!(rejections.alarms(stand(&me, now))[0].contains("--rejoin"));
-        let ahead = LocalNode { epoch: Epoch::new(2), ..me };
-        assert!(rejections.alarms(stand(&ahead, now)).is_empty());
     }
 }

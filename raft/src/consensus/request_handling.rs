@@ -6,7 +6,7 @@ use pickbox_raft_core::CoreEvent;
 use pickbox_raft_core::event::{
     Change, ChangeId, ChangeRefusal, JoinAuthorization, RoleName, TransferFailure,
 };
-use pickbox_raft_core::ids::{Fingerprint, NodeId};
+use pickbox_raft_core::ids::{Fingerprint, NodeId, Term};
 use pickbox_raft_core::members::Member;
 use pickbox_support::clock;
 
@@ -71,7 +71,7 @@ impl Consensus {
             epoch: me.epoch,
             node: me.node,
             name: me.name.clone(),
-            term: self.core.term(),
+            term: if self.epochs.is_superseded() { Term::ZERO } else { self.core.term() },
             last: self.core.last(),
             commit: self.core.commit(),
             leader: self.core.leader(),

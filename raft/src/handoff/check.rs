@@ -272,7 +272,11 @@ impl Expected {
         match job {
             Job::Write { io, .. } => self.written = io.get(),
             Job::Read(_) => self.reads.push_back(self.written),
-            Job::Remember(_) | Job::Dismiss(_) | Job::Pulse(_) | Job::Erase { .. } => {}
+            Job::Remember(_)
+            | Job::Dismiss(_)
+            | Job::StoreEpochs(_)
+            | Job::Pulse(_)
+            | Job::Erase { .. } => {}
         }
     }
 
@@ -288,7 +292,7 @@ impl Expected {
                 assert_eq!(Some(seen), self.reads.pop_front(), "all before it, none behind it");
                 assert_eq!(seen, self.durable, "told in order");
             }
-            LogEvent::Full(_) | LogEvent::Dismissed { .. } => {}
+            LogEvent::Full(_) | LogEvent::Dismissed { .. } | LogEvent::EpochsNotStored => {}
             LogEvent::Failed { text, .. } => panic!("{text}"),
         }
     }

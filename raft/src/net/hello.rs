@@ -329,7 +329,7 @@ pub struct LogStatus {
     pub node: NodeId,
     /// Its name.
     pub name: String,
-    /// Its term.
+    /// Its term. Zero if it would not vote with the asker: it refuses it, or a later epoch has stopped it.
     pub term: Term,
     /// The last entry of its log.
     pub last: LogPosition,

@@ -311,6 +311,11 @@ impl Transport {
         reader.map(|reader| reader.lineage.run())
     }
 
+    /// The members whose messages arrive here.
+    pub(crate) fn heard(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.readers.values().map(|reader| reader.from)
+    }
+
     /// See [`Twins::confirm`].
     pub(crate) fn confirm_clone(&mut self, member: NodeId, suspect: Incarnation) {
         self.twins.confirm(member, suspect);

@@ -10,8 +10,8 @@ use crate::text::table::bytes_words;
 
 /// The problems of all members, a lost majority first.
 pub(in crate::report) fn of_members(report: &StatusReport) -> Vec<Problem> {
-    if report.is_removed {
-        return vec![Problem::new(ProblemKind::Excluded, &report.node_id, report.removed_words())];
+    if let Some(text) = report.exclusion_words() {
+        return vec![Problem::new(ProblemKind::Excluded, &report.node_id, text)];
     }
     let mut all = Vec::from_iter(no_quorum(report));
     for node in &report.nodes {
@@ -96,7 +96,7 @@ fn no_quorum(report: &StatusReport) -> Option<Problem> {
 fn outage_advice(me: &str) -> String {
     format!(
         ". If {me} is only cut off, the other hosts go on without it. Otherwise no service runs until a majority is \
-         back. Only if you have made sure that the missing hosts are switched off, and will stay off, run `pickbox \
+         back. Only if you have made sure that the missing hosts are switched off, run `pickbox \
          recover` on {me} to see how to go on without them. While they run, a recovery would start each service twice"
     )
 }

@@ -74,8 +74,8 @@ impl MirrorService {
                 }
                 recv(rest) -> _ => doubts = self.door.doubts.clone(),
                 recv(look.as_ref().unwrap_or(&never())) -> _ => {
-                    // A removed node hears of no change and of no revocation.
-                    if self.is_removed() {
+                    // Such a node hears of no change and of no revocation.
+                    if self.is_removed() || self.log.is_superseded() {
                         self.register.close_all();
                     }
                     look = self.register.has_connections().then(|| after(LOOK_EVERY));
@@ -129,6 +129,9 @@ impl MirrorService {
     fn admit(&self, mut guest: Guest, seat: &Seat) {
         if self.is_removed() {
             return guest.put_off("the host was removed from the cluster".to_owned());
+        }
+        if self.log.is_superseded() {
+            return guest.put_off("the cluster was re-created without the host".to_owned());
         }
         let (key, peer) = (guest.key, guest.peer);
         if let Some(preview) = guest.enrolment.take_if(|it| it.is_preview()) {

@@ -63,7 +63,7 @@ fn a_server_recovers_without_a_witness_that_is_declared_lost() {
     let mut cluster = with_second_server_behind();
     cluster.kill_witness();
     let command = recover(&cluster.daemon(1).state, &["--force-new-cluster", "--witness-lost"]);
-    assert_ends(command, 0, &["Never start it again"]);
+    assert_ends(command, 0, &["was not told of the recovery"]);
     cluster.restart(1);
     commit(&cluster, 1, "after the recovery", "x");
     // It learns only at this start that it is out.
