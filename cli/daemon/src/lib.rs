@@ -235,8 +235,9 @@ fn start(
     threads: &mut ThreadGroup,
     (cancelled, lost): (&AtomicBool, &Arc<AtomicBool>),
 ) -> Result<(Running, StateGuard), AnyError> {
-    let Opened { disk, keys, start, under_way, listener, folder, work, trace, accounts, .. } =
-        opened;
+    let Opened {
+        disk, keys, start, under_way, listener, folder, work, trace, mut accounts, ..
+    } = opened;
     let state = open_state_dir(options, &folder, work.as_ref())?;
     let start = match under_way {
         None => start,
@@ -246,6 +247,7 @@ fn start(
             (&state, &folder),
             under_way,
             (&keys, cancelled),
+            &mut accounts,
         )?),
     };
     if matches!(start, Start::Bootstrap) {

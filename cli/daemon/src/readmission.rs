@@ -12,20 +12,22 @@
 
 use std::io::IoSlice;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use pickbox_base::exit::AnyError;
 use pickbox_base::notify::Notifier;
 use pickbox_base::settings::options::DaemonOptions;
-use pickbox_fs::Folder;
+use pickbox_fs::{Accounts, Folder};
 use pickbox_raft::disk::{Disk, DiskError, DiskFile, RealDisk};
 use pickbox_raft::identity::{Identity, IdentityError};
-use pickbox_raft::join::{JoinOptions, Joined, Seed, announce_clone, join};
+use pickbox_raft::join::{JoinError, JoinOptions, Joined, Seed, announce_clone, join, pause};
 use pickbox_raft::keys::KeyRing;
 use pickbox_raft::lost;
 use pickbox_raft::token::Token;
 use pickbox_raft_core::ids::{ClusterId, NodeId};
 use pickbox_raft_core::members::{Member, Members};
-use pickbox_store::engine::{self, StateDir, open_index};
+use pickbox_store::engine::{self, LeftServices, StateDir, open_index};
+use pickbox_support::clock;
 use serde::{Deserialize, Serialize};
 
 use crate::joining::{self, KnownClusters};
@@ -44,6 +46,9 @@ const MARK_BYTES_MAX: usize = 256 * 1024;
 /// A node that rejoins by itself is a clone if the leader says this often that the member is connected. Each answer
 /// takes seconds. The first may still be about this node's own former run.
 const REFUSALS_OF_A_CLONE: usize = 2;
+/// The longest wait for a service's lock from before a forced recovery. A service with a longer one has stopped
+/// already if this host has heard of the recovery, and otherwise does so at its next renewal.
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// The mark: a node joins again, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -227,7 +232,9 @@ pub(crate) fn take_part_anew(
     (state, folder): (&StateDir, &Folder),
     mut readmission: Readmission,
     (keys, cancelled): (&KeyRing, &AtomicBool),
+    accounts: &mut Accounts,
 ) -> Result<Joined, AnyError> {
+    let began = clock::now();
     let Readmission { number, why, .. } = &readmission;
     log::error!("event=readmission name={} number={number} why=\"{why}\"", options.node_id);
     let joined = match readmission.joined.clone() {
@@ -236,11 +243,38 @@ pub(crate) fn take_part_anew(
     };
     readmission.joined = Some(joined.clone());
     readmission.mark(disk)?;
+    if let Some(former) = identity(options, disk)?.into_identity()
+        && former.epoch != joined.epoch
+    {
+        let recorded = record_services((state, folder), &former.name, accounts, |lock| {
+            pause(lock.saturating_sub(clock::now().duration_since(began)), cancelled)
+        });
+        match recorded {
+            Err(error) if error.is::<JoinError>() => return Err(error),
+            // A damaged index is a reason to join again, so it must not prevent that. The files that differ are still
+            // set aside one by one.
+            Err(error) => log::warn!("event=turns_not_recorded error=\"{error}\""),
+            Ok(()) => {}
+        }
+    }
     engine::set_aside(state)?;
     lost::set_aside(disk)?;
     let Readmission { number, .. } = readmission;
     log::warn!("event=readmitted name={} number={} former={number}", options.node_id, joined.node);
     Ok(joined)
+}
+
+/// Keeps the services' directories for `export --lost`, when a host returns after a forced recovery. `outlast` waits until
+/// a lock of that length has ended, and with it a service that still ran here.
+fn record_services(
+    (state, folder): (&StateDir, &Folder),
+    name: &str,
+    accounts: &mut Accounts,
+    outlast: impl FnOnce(Duration) -> Result<(), JoinError>,
+) -> Result<(), AnyError> {
+    let Some(services) = LeftServices::open(state)? else { return Ok(()) };
+    outlast(services.may_run_for(name).min(LOCK_WAIT_MAX))?;
+    Ok(services.record(state, folder, accounts)?)
 }
 
 fn ask(

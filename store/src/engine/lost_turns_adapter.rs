@@ -77,15 +77,11 @@ impl Engine {
                 .state
                 .child(DISCARDED)
                 .and_then(|discarded| TurnShelf::create(&discarded));
-            let outcome = match opened.and_then(|shelf| Ok((shelf, self.disk.folder.reopen()?))) {
+            match opened.and_then(|shelf| Ok((shelf, self.disk.folder.reopen()?))) {
                 Ok((records, folder)) => {
-                    records.record(&folder, &directory, token, self.wall_now_ms(), self)?
+                    records.record_and_log(&folder, &directory, token, self.wall_now_ms(), self)?;
                 }
-                Err(error) => Err(error.into()),
-            };
-            // A failure costs only the record. The changed files are still set aside one by one.
-            match outcome {
-                Ok(()) => log::info!("event=turn_recorded directory=\"{directory}\" turn={token}"),
+                // That costs only the record. The changed files are still set aside one by one.
                 Err(error) => {
                     log::warn!(
                         "event=turn_not_recorded directory=\"{directory}\" error=\"{error}\""

@@ -148,6 +148,7 @@ pub use self::lifecycle::adoption::ExistingFilesPolicy;
 pub use self::lifecycle::lost::set_aside;
 pub use self::lifecycle::open_index::{Position, open_index};
 pub use self::lifecycle::options::EngineOptions;
+pub use self::lost_turns::LeftServices;
 pub use self::peer_message::ENGINE_TAG;
 pub use self::ports::{Channels, Event, Reached, Taken};
 #[cfg(any(test, feature = "simulated"))]

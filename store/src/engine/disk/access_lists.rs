@@ -9,7 +9,7 @@
 //! from 0.2.0, to find the lists that are too long for the log, and once at [`Level::RULES`]: since then the log also
 //! has the rights of the owning group that the mask hides, and lists that have a mask but name nobody.
 
-use pickbox_fs::{AccountUnknown, Dir, ReplicatedAttributes, UserAttributes};
+use pickbox_fs::{AccountUnknown, Accounts, Dir, ReplicatedAttributes, UserAttributes};
 use pickbox_types::access_list::{AccessList, Lists, Principal};
 use pickbox_types::level::Level;
 use pickbox_types::stat::Stat;
@@ -151,20 +151,11 @@ impl Engine {
         if self.index.level() < Level::RULES {
             found.lists.access = found.lists.access.and_then(AccessList::as_of_first_level);
         }
-        if self.has_lists() && found.lists != Lists::default() {
-            let (kept, left_out) = fitted(&found.kept, &self.in_words(&found.lists));
-            found.kept = kept;
-            found.left_out.extend(left_out);
+        if self.has_lists() {
+            with_named_lists(found, &mut self.disk.owners.accounts)
+        } else {
+            found
         }
-        found
-    }
-
-    /// Lists with names, and with a placeholder for those that the name service has not told yet.
-    fn in_words(&mut self, lists: &Lists<u32>) -> Lists<Principal> {
-        let accounts = &mut self.disk.owners.accounts;
-        lists.called(|kind, id| {
-            Some(accounts.principal(kind, *id).unwrap_or_else(|_| Principal::unnamed()))
-        })
     }
 
     /// The lists to set on this disk; `None` if its lists are to stay. It fails while a look-up has no answer.
@@ -190,7 +181,9 @@ impl Engine {
     /// `wanted`.
     pub(in crate::engine) fn as_held(&mut self, wanted: &Xattrs) -> Xattrs {
         match self.lists_here(wanted) {
-            Ok(Some(lists)) if wanted.has_lists() => wanted.with_lists(&self.in_words(&lists)).0,
+            Ok(Some(lists)) if wanted.has_lists() => {
+                wanted.with_lists(&in_words(&lists, &mut self.disk.owners.accounts)).0
+            }
             _ => wanted.clone(),
         }
     }
@@ -254,6 +247,26 @@ impl Engine {
     fn awaits_masks(&self) -> bool {
         self.disk.lists_level < Level::RULES && self.index.level() >= Level::RULES
     }
+}
+
+/// The attributes of a disk, with its lists among those that the log can hold.
+pub(in crate::engine) fn with_named_lists(
+    mut found: UserAttributes,
+    accounts: &mut Accounts,
+) -> UserAttributes {
+    if found.lists != Lists::default() {
+        let (kept, left_out) = fitted(&found.kept, &in_words(&found.lists, accounts));
+        found.kept = kept;
+        found.left_out.extend(left_out);
+    }
+    found
+}
+
+/// Lists with names, and with a placeholder for those that the name service has not told yet.
+fn in_words(lists: &Lists<u32>, accounts: &mut Accounts) -> Lists<Principal> {
+    lists.called(|kind, id| {
+        Some(accounts.principal(kind, *id).unwrap_or_else(|_| Principal::unnamed()))
+    })
 }
 
 /// Attributes with these lists, and the names of those that did not fit. If the lists do not, the owning group gets no

@@ -36,7 +36,7 @@
 //! - `tick` does the timer work.
 
 pub(super) mod access_list_scan;
-mod access_lists;
+pub(in crate::engine) mod access_lists;
 mod account_waits;
 mod attributes;
 mod directories;

@@ -11,12 +11,15 @@
 //! - `recording` lists the directory and keeps its files.
 //! - `shelf` holds the records.
 //! - `lost_turns_adapter`, beside this folder, connects both with the engine.
+//! - `left_behind` uses both without an engine, before a host is taken back after a forced recovery.
 
+mod left_behind;
 mod recording;
 mod shelf;
 
 use std::collections::BTreeMap;
 
+pub use self::left_behind::LeftServices;
 pub(super) use self::recording::{EntryFacts, EntryView};
 pub(super) use self::shelf::{PLACE, TurnShelf};
 use pickbox_raft_core::ids::Index;

@@ -31,8 +31,19 @@ pub(in crate::engine) struct EntryFacts {
     pub(in crate::engine) logged: Option<Body>,
 }
 
+/// The files that a record keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum Keep {
+    /// The cluster has the versions of the others.
+    ChangedOrBusy,
+    /// The versions are those of a log that was given up, so the cluster may lack any of them.
+    All,
+}
+
 /// Tells the [`EntryFacts`].
 pub(in crate::engine) trait EntryView {
+    const KEEP: Keep = Keep::ChangedOrBusy;
+
     /// `None` if the attributes of the entry cannot be read.
     fn facts(&mut self, path: &RelPath, stat: &Stat) -> Result<Option<EntryFacts>, Fatal>;
 }
@@ -42,6 +53,7 @@ pub(super) struct DirectoryListing {
     entries: Vec<ListedEntry>,
     /// The latest change time among them.
     pub(super) changed: Time,
+    keep: Keep,
 }
 
 struct ListedEntry {
@@ -53,12 +65,12 @@ struct ListedEntry {
 impl DirectoryListing {
     /// Lists all at and below `top`. An entry that cannot be read is listed without a body, so that the export can tell
     /// that it is missing.
-    pub(super) fn of(
+    pub(super) fn of<V: EntryView>(
         folder: &Folder,
         top: &RelPath,
-        view: &mut impl EntryView,
+        view: &mut V,
     ) -> Result<Self, Fatal> {
-        let mut listing = Self { entries: Vec::new(), changed: Time::default() };
+        let mut listing = Self { entries: Vec::new(), changed: Time::default(), keep: V::KEEP };
         let mut waiting = vec![(top.clone(), folder.look(top))];
         while let Some((path, stat)) = waiting.pop() {
             let Some(stat) = stat.present() else {
@@ -100,7 +112,7 @@ impl DirectoryListing {
         Ok(listing)
     }
 
-    /// Keeps the changed and the busy files in `record`, and returns all entries.
+    /// Keeps the files in `record`, and returns all entries.
     pub(super) fn keep_files(self, folder: &Folder, record: &Dir) -> Vec<LostEntry> {
         // Counted from the present time, no file would be busy on a host that was down for more than a day.
         let busy_since = self.changed.secs.saturating_sub(BUSY_SECS);
@@ -111,7 +123,7 @@ impl DirectoryListing {
                 // A file without a body is not known to be the log's version, so this may be its only copy. A busy one
                 // is kept although it has a body, for the reasons at `BUSY_SECS`. Its modification time counts, since
                 // the change time also moves without a write, as by a `chmod`.
-                && (entry.body.is_none() || stat.mtime.secs >= busy_since)
+                && (self.keep == Keep::All || entry.body.is_none() || stat.mtime.secs >= busy_since)
                 // `split` fails only for the top of the folder, which is no file. If the directory cannot be opened,
                 // the entry stays in the list without a kept file.
                 && let Some((above, name)) = entry.path.split()
@@ -155,7 +167,7 @@ fn link_body(folder: &Folder, path: &RelPath) -> Option<Body> {
 /// Whether a file is an SQLite database, or its log or journal. These are copied, because the daemon neither rolls back
 /// nor updates a database that has a second name. With a link, the database in the folder could not be rolled back or
 /// written into when the cluster's version is put back.
-fn is_of_database(dir: &Dir, name: &Name) -> bool {
+pub(super) fn is_of_database(dir: &Dir, name: &Name) -> bool {
     // The first test is for the database, the second for a file beside it. In doubt a file is linked, which takes no
     // space.
     dir.database(name).surely_exists() || dir.database_beside(name).surely_exists()

@@ -64,8 +64,8 @@ impl TurnShelf {
     }
 
     /// Records a directory of the folder as it is now. The inner error is one of this disk, and costs only the record.
-    /// `token` is the entry that granted the turn's lock, so it names the turn and orders the records.
-    pub(in crate::engine) fn record(
+    /// `token` is that of the turn's lock, so it names the turn and orders the records.
+    fn record(
         &self,
         folder: &Folder,
         path: &RelPath,
@@ -84,6 +84,25 @@ impl TurnShelf {
         let turn = LostTurn { directory: path.clone(), token, changed_ms, recorded_ms: wall_ms };
         // A record that has failed is removed, so that its files do not take up space.
         Ok(self.write(folder, listing, &turn).inspect_err(|_| drop(self.remove(&turn))))
+    }
+
+    /// The same, and logs the outcome. A failure costs only the record: the changed files are still set aside one by
+    /// one.
+    pub(in crate::engine) fn record_and_log(
+        &self,
+        folder: &Folder,
+        path: &RelPath,
+        token: Index,
+        wall_ms: u64,
+        view: &mut impl EntryView,
+    ) -> Result<(), Fatal> {
+        match self.record(folder, path, token, wall_ms, view)? {
+            Ok(()) => log::info!("event=turn_recorded directory=\"{path}\" turn={token}"),
+            Err(error) => {
+                log::warn!("event=turn_not_recorded directory=\"{path}\" error=\"{error}\"");
+            }
+        }
+        Ok(())
     }
 
     fn write(

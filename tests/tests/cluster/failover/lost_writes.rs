@@ -12,7 +12,7 @@ use crate::locks::{finish, start};
 
 const SET_ASIDE: &str = "set-aside,member=node1";
 /// Runs each file `job`, as the service of [`work`] does.
-const SERVICE: &str =
+pub(crate) const SERVICE: &str =
     r#"while sleep 0.05; do [ -e job ] && (cd "$F/app"; sh) <job && rm job; done"#;
 /// Files that are recent and old, large and small. The old ones are recorded only as versions of the cluster.
 const SENT: &str = "mkdir dir gone; seq 100000 | tee table log >old-large
@@ -25,7 +25,7 @@ const UNSENT: &str = "echo post >>log; rm -r deleted old-deleted gone; mv rename
 const LATER: &str = "echo later | tee -a table log old old-large >later; chmod 700 dir; rm private";
 
 /// All names, types, modes, owners, times, targets and contents below a directory.
-fn listing(cluster: &Cluster, directory: &str) -> String {
+pub(crate) fn listing(cluster: &Cluster, directory: &str) -> String {
     let script = format!(
         r#"cd "{directory}" && find . -printf '%p %y %m %U:%G %T@ %l\n' | sort && find . -type f | sort | xargs sha256sum"#
     );

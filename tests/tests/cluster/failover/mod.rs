@@ -7,7 +7,7 @@ mod attributes;
 mod cuts;
 mod jobs;
 mod late_writes;
-mod lost_writes;
+pub(crate) mod lost_writes;
 mod maintenance;
 mod names;
 mod older_promises;

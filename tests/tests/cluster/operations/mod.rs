@@ -5,6 +5,7 @@ mod glance;
 mod guards;
 mod holds;
 mod joining;
+mod left_behind;
 mod members;
 mod pause;
 mod recovery;
