@@ -414,8 +414,8 @@ impl Engine {
         // Any other set keeps the alarm up when these are dealt with, and is named then.
         if some.is_surely(|names| names.iter().any(is_of_old_disk)) {
             let text = format!(
-                "files on {} were set aside, because its disk came back from a power cut or a snapshot without the \
-                 versions that this host had sent. The cluster's versions replaced them, but they may have later \
+                "files on {} were set aside, because its disk came back from a power cut, a snapshot or a recovery \
+                 with other versions than the cluster's. The cluster's versions replaced them, but they may have later \
                  writes: copy what you need from {place} there, then delete it",
                 self.name
             );
