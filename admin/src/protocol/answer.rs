@@ -25,7 +25,7 @@ MEMBERS json              the same as one line of JSON
 LOCAL MEMBERS [json]      the same without asking the other members how far they are
 ADD_VOTER id address      add a member that votes once it has caught up: ADD_VOTER node4 127.0.0.1:8004
 ADD_LEARNER id address    add a member that replicates the folder but does not vote
-REMOVE id                 remove a member
+REMOVE id [force]         remove a member, without fetching its changes; force: even if it has the only current copy
 REPLACE id new-id new-address  replace a member with another node
 PROMOTE id                make a learner a voter
 DEMOTE id                 make a voter a learner
@@ -62,6 +62,7 @@ SCRUB, FSCK               start checking this node's files (FSCK: its state too)
 LOCAL LOG|CAT|FIND|CONFLICTS ...  read this node's copy: works without a majority, but may be out of date
 WHY [+json] path          explain the state of a path on every node
 FLUSH [timeout SECONDS] [path PATH]  wait until earlier changes in this node's folder are committed; answers OK INDEX
+FLUSH_HOST id [timeout SECONDS]  the same for the whole folder of any member
 WAIT [N] [all] [timeout SECONDS] [path PATH]  wait until all changes up to index N (default: now) are in this node's
                           folder, or with all in every member's folder; answers OK N. With PATH, other files do not count
 HOOK SET {json}|CLEAR name  report the state of a hook on this host, or that it was removed

@@ -78,6 +78,7 @@ impl AdminCommand {
             Self::Ask(Request::Resolve { .. }, _) => "RESOLVE",
             Self::Ask(Request::Why(_), _) => "WHY",
             Self::Ask(Request::Flush { .. }, _) => "FLUSH",
+            Self::Ask(Request::FlushHost { .. }, _) => "FLUSH_HOST",
             Self::Ask(Request::Wait { .. }, _) => "WAIT",
             Self::Ask(Request::Pause(..), _) => "PAUSE",
             Self::Ask(Request::Resume(_), _) => "RESUME",
@@ -136,6 +137,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<AdminCommand, Refusal> {
         b"RESOLVE" => ask(parse_resolve(rest)?),
         b"WHY" => parse_why(rest),
         b"FLUSH" => ask(parse_flush(rest)?),
+        b"FLUSH_HOST" => ask(parse_flush_host(rest)?),
         b"WAIT" => ask(parse_wait(rest)?),
         b"PAUSE" => ask(parse_pause(rest)?),
         b"RESUME" => ask(parse_resume(rest)?),
@@ -383,6 +385,16 @@ fn parse_flush(rest: &[u8]) -> Result<Request, Refusal> {
     }
 }
 
+fn parse_flush_host(rest: &[u8]) -> Result<Request, Refusal> {
+    let (name, rest) = split_word(rest);
+    match (str::from_utf8(name).ok().and_then(members::NodeName::parse), split_timeout(rest)) {
+        (Some(node), Some((words, timeout))) if words.is_empty() => {
+            Ok(Request::FlushHost { node, timeout })
+        }
+        _ => Err(bad("usage: FLUSH_HOST id [timeout SECONDS], where SECONDS is at most 86400")),
+    }
+}
+
 fn parse_wait(rest: &[u8]) -> Result<Request, Refusal> {
     let usage = "usage: WAIT [N] [all] [timeout SECONDS] [path PATH], where N is an index and SECONDS is \
          at most 86400";
@@ -611,6 +623,7 @@ mod tests {
             ("ADD_VOTER n4 127.0.0.1:8004", voter),
             ("add_learner  n4  127.0.0.1:8004", learner),
             ("REMOVE n3", MemberChange::Remove(id("n3"))),
+            ("REMOVE n3 force", MemberChange::Expel(id("n3"))),
             ("PROMOTE n3", MemberChange::Promote(id("n3"))),
             ("DEMOTE n3", MemberChange::Demote(id("n3"))),
             (
@@ -692,6 +705,8 @@ mod tests {
             ("ADD_LEARNER node4", Code::BadRequest),
             ("REMOVE", Code::BadRequest),
             ("REMOVE a b", Code::BadRequest),
+            ("FLUSH_HOST", Code::BadRequest),
+            ("FLUSH_HOST a path b", Code::BadRequest),
             ("REMOVE 127.0.0.1:8004", Code::BadRequest),
             ("PROMOTE", Code::BadRequest),
             ("DEMOTE \u{e9}", Code::BadRequest),

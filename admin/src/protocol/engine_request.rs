@@ -91,6 +91,10 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         Request::Flush { below, timeout } => {
             (Query::Flush { below, timeout_ms: millis(timeout) }, Box::new(barrier))
         }
+        Request::FlushHost { node, timeout } => {
+            let query = Query::FlushHost { node: node.to_string(), timeout_ms: millis(timeout) };
+            (query, Box::new(host_barrier))
+        }
         Request::Wait { index, scope, below, timeout } => {
             let (index, timeout_ms) = (index.map(Index::new), millis(timeout));
             (Query::Wait { index, scope, below, timeout_ms }, Box::new(barrier))
@@ -364,6 +368,16 @@ fn barrier(answer: Answer) -> Result<Reply, Refusal> {
         Answer::Unavailable(why) => Refusal::new(Code::Stopping, why),
         other => unread(other),
     })
+}
+
+fn host_barrier(answer: Answer) -> Result<Reply, Refusal> {
+    match answer {
+        Answer::NotFound => Err(Refusal::new(
+            Code::NotFound,
+            "no host with a folder has this name: `pickbox member list` shows the hosts",
+        )),
+        other => barrier(other),
+    }
 }
 
 /// What a flush could not bring into the log.

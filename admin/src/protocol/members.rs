@@ -78,6 +78,8 @@ pub enum MemberChange {
     },
     /// Remove a member.
     Remove(NodeName),
+    /// The same, even if it seems to have the only current copy of the folder.
+    Expel(NodeName),
     /// Make a learner a voter.
     Promote(NodeName),
     /// Make a voter a learner.
@@ -115,7 +117,7 @@ impl MemberChange {
         match self {
             Self::Add { aim: Aim::Voter, .. } => "ADD_VOTER",
             Self::Add { aim: Aim::Learner, .. } => "ADD_LEARNER",
-            Self::Remove(_) => "REMOVE",
+            Self::Remove(_) | Self::Expel(_) => "REMOVE",
             Self::Promote(_) => "PROMOTE",
             Self::Demote(_) => "DEMOTE",
             Self::Replace { .. } => "REPLACE",
@@ -134,7 +136,9 @@ impl fmt::Display for MemberChange {
             Self::Add { aim: Aim::Learner, id, .. } => {
                 write!(f, "{id} is a learner: it replicates the folder but does not vote")
             }
-            Self::Remove(id) => write!(f, "{id} is no longer a member; you can stop its daemon"),
+            Self::Remove(id) | Self::Expel(id) => {
+                write!(f, "{id} is no longer a member; you can stop its daemon")
+            }
             Self::Demote(id) => {
                 write!(f, "{id} is now a learner: it replicates the folder but no longer votes")
             }
@@ -169,6 +173,9 @@ pub(crate) fn parse(word: &[u8], rest: &[u8]) -> Option<Result<MemberChange, Ref
         ("ADD_VOTER", [id, at]) => add(id, at, Aim::Voter),
         ("ADD_LEARNER", [id, at]) => add(id, at, Aim::Learner),
         ("REMOVE", [id]) => name(id).map(MemberChange::Remove),
+        ("REMOVE", [id, word]) if word.eq_ignore_ascii_case("force") => {
+            name(id).map(MemberChange::Expel)
+        }
         ("PROMOTE", [id]) => name(id).map(MemberChange::Promote),
         ("DEMOTE", [id]) => name(id).map(MemberChange::Demote),
         ("REPLACE", [old, id, at]) => replace(old, id, at),
@@ -179,7 +186,7 @@ pub(crate) fn parse(word: &[u8], rest: &[u8]) -> Option<Result<MemberChange, Ref
         ("ADD_LEARNER", _) => {
             Err(usage("ADD_LEARNER id address", "ADD_LEARNER node4 127.0.0.1:8004"))
         }
-        ("REMOVE", _) => Err(usage("REMOVE id", "REMOVE node3")),
+        ("REMOVE", _) => Err(usage("REMOVE id [force]", "REMOVE node3")),
         ("PROMOTE", _) => Err(usage("PROMOTE id", "PROMOTE node4")),
         ("DEMOTE", _) => Err(usage("DEMOTE id", "DEMOTE node4")),
         ("REPLACE", _) => {

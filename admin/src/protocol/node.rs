@@ -40,6 +40,9 @@ use crate::text::path_text;
 /// network, as much as a disk holds.
 pub(crate) const VERSIONS_BACK: Duration = Duration::from_hours(6);
 
+/// The time beyond its timeout in which a node gives up a request that it has passed on to another one.
+const OTHER_HOST: Duration = Duration::from_secs(12);
+
 /// Whether a transaction restores former versions.
 pub(crate) fn names_versions(asked: &Transaction) -> bool {
     asked.contents().any(pickbox_types::files::Source::is_restored)
@@ -93,6 +96,13 @@ pub enum Request {
     Flush {
         /// Only changes that concern this path count; the root stands for all.
         below: RelPath,
+        /// Give up after this.
+        timeout: Duration,
+    },
+    /// The same for the whole folder of any server.
+    FlushHost {
+        /// Its name.
+        node: NodeName,
         /// Give up after this.
         timeout: Duration,
     },
@@ -210,6 +220,7 @@ impl Request {
     pub(crate) fn timeout(&self) -> Option<Duration> {
         match self {
             Self::Flush { timeout, .. } | Self::Wait { timeout, .. } => Some(*timeout),
+            Self::FlushHost { timeout, .. } => Some(*timeout + OTHER_HOST),
             Self::PauseService(_) => Some(PAUSE_ANSWER_MAX),
             Self::File(FileQuery::Changes { .. }, _) => {
                 Some(Duration::from_millis(FileQuery::CHANGES_MS))
@@ -234,6 +245,7 @@ impl Request {
             | Self::HeldFiles(..)
             | Self::IgnoredFiles(_)
             | Self::Flush { .. }
+            | Self::FlushHost { .. }
             | Self::Wait { .. }
             | Self::Why(_)
             | Self::Forget(_, ForgetMode::DryRun)
@@ -325,7 +337,7 @@ pub enum Reply {
     Conflicts(ConflictList),
     /// To [`Request::Why`].
     Why(Box<WhyReport>),
-    /// To [`Request::Flush`] and [`Request::Wait`]: done, up to this entry.
+    /// To [`Request::Flush`], [`Request::FlushHost`] and [`Request::Wait`]: done, up to this entry.
     UpTo {
         /// Its index.
         index: u64,

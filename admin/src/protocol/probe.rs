@@ -105,12 +105,7 @@ fn say(request: &Request, form: Form) -> String {
     match request {
         // There is no line for this one.
         Request::Own => String::new(),
-        Request::Status => match form {
-            Form::Text => "STATUS".into(),
-            Form::Json => "STATUS json".into(),
-            Form::MembersText => "MEMBERS".into(),
-            Form::MembersJson => "MEMBERS json".into(),
-        },
+        Request::Status => say_status(form).into(),
         Request::Forward(forward) => say_forward(forward),
         Request::Change(change) => say_change(change),
         Request::Transfer(None) => "TRANSFER".into(),
@@ -142,6 +137,9 @@ fn say(request: &Request, form: Form) -> String {
         Request::Why(path) if form == Form::Json => format!("WHY +json {}", say_path(path)),
         Request::Why(path) => format!("WHY {}", say_path(path).replacen('+', "\\x2b", 1)),
         Request::Flush { below, timeout } => format!("FLUSH{}", say_limits(*timeout, below)),
+        Request::FlushHost { node, timeout } => {
+            format!("FLUSH_HOST {node} timeout {}", timeout.as_secs())
+        }
         Request::Wait { index, scope, below, timeout } => {
             let index = index.map_or(String::new(), |index| format!(" {index}"));
             let all = if *scope == Scope::All { " all" } else { "" };
@@ -218,6 +216,15 @@ fn say_token(request: &TokenRequest, form: Form) -> String {
     }
 }
 
+fn say_status(form: Form) -> &'static str {
+    match form {
+        Form::Text => "STATUS",
+        Form::Json => "STATUS json",
+        Form::MembersText => "MEMBERS",
+        Form::MembersJson => "MEMBERS json",
+    }
+}
+
 fn say_change(change: &MemberChange) -> String {
     match change {
         MemberChange::Add { id, address, aim: Aim::Voter } => format!("ADD_VOTER {id} {address}"),
@@ -225,6 +232,7 @@ fn say_change(change: &MemberChange) -> String {
             format!("ADD_LEARNER {id} {address}")
         }
         MemberChange::Remove(id) => format!("REMOVE {id}"),
+        MemberChange::Expel(id) => format!("REMOVE {id} force"),
         MemberChange::Promote(id) => format!("PROMOTE {id}"),
         MemberChange::Demote(id) => format!("DEMOTE {id}"),
         MemberChange::Replace { old, id, address } => format!("REPLACE {old} {id} {address}"),

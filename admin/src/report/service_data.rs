@@ -60,7 +60,23 @@ fn judge(status: &mut WriterStatus, nodes: &[NodeReport]) -> Vec<Problem> {
     }
     problems.extend(writer.and_then(|it| open_files(status, it.writer.as_ref()?)));
     problems.extend(of_cuts(status, disk));
+    if problems.iter().all(|it| it.node_id != status.writer) {
+        problems.extend(backlog(status, nodes));
+    }
     problems
+}
+
+/// The problem of a writer that still bars a takeover after its pause. The pause itself is a problem already.
+fn backlog(status: &WriterStatus, nodes: &[NodeReport]) -> Option<Problem> {
+    let WriterStatus { directory, writer, .. } = status;
+    status.service.as_ref()?.awaited_turn().filter(|_| status.is_running)?;
+    let host = nodes.iter().find(|it| it.node_id == *writer && it.reached == Reached::Yes)?;
+    let text = format!(
+        "no standby takes over the service in {directory} until {writer} has sent the changes that were held up \
+         there. If this lasts, `pickbox flush` on {writer} shows what it waits for"
+    );
+    let is_paused = host.vitals.as_ref()?.is_paused();
+    (!is_paused).then(|| Problem::new(ProblemKind::ServiceLagging, writer, text))
 }
 
 /// What a node has recently reported about a service.

@@ -130,7 +130,9 @@ fn details(status: &WriterStatus) -> String {
 #[cfg(test)]
 mod tests {
     use pickbox_types::alarm::Alarm;
+    use pickbox_types::cuts::CutMode;
     use pickbox_types::services::ServiceRecord;
+    use pickbox_types::services::{Turn, TurnEnd};
 
     use super::*;
     use crate::report::status::tests::healthy;
@@ -194,5 +196,51 @@ mod tests {
         report.writers[0].service = Some(ServiceRecord { hosts, ..ServiceRecord::default() });
         let ids: Vec<_> = report.judged().reasons.iter().map(|it| it.id().to_string()).collect();
         assert_eq!(ids, ["service-data-left,member=node3,directory=app"]);
+    }
+
+    /// The same cluster, in which node1 has barred a takeover of this turn.
+    fn barred(mut turn: Turn) -> StatusReport {
+        let mut report = with_service();
+        "node1".clone_into(&mut turn.node);
+        report.writers[0].is_running = turn.end.is_none();
+        report.writers[0].service = Some(ServiceRecord {
+            hosts: [("node1".to_owned(), Some(HostTrouble::LeftBehind))].into(),
+            turns: vec![turn],
+            ..ServiceRecord::default()
+        });
+        report
+    }
+
+    #[test]
+    fn a_service_that_waits_for_a_paused_writer_says_why_and_what_to_type() {
+        let text = |reached, is_paused: bool, cuts| {
+            let mut report = barred(Turn { end: Some(TurnEnd::Lost), cuts, ..Turn::default() });
+            let alarm = is_paused.then(|| Alarm::new(ProblemKind::Paused, "paused"));
+            report.nodes[0].vitals.as_mut().unwrap().typed_alarms.extend(alarm);
+            report.nodes[0].reached = reached;
+            let mut reasons = report.judged().reasons.into_iter();
+            reasons.find(|it| it.kind == ProblemKind::ServiceDown).unwrap().text
+        };
+        for (text, expected) in [
+            (text(Reached::Yes, true, CutMode::On), "Run `pickbox resume` on node1"),
+            (text(Reached::Yes, false, CutMode::On), "it is still sending them"),
+            (text(Reached::No, true, CutMode::On), "because it was paused, so"),
+            (text(Reached::No, false, CutMode::Off), "because it was paused, so"),
+            (text(Reached::No, false, CutMode::On), "paused or its cuts failed"),
+        ] {
+            assert!(
+                text.contains(expected) && text.contains("`pickbox service start app`"),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_bar_is_a_problem_until_the_changes_are_sent() {
+        let kinds =
+            |turn| barred(turn).judged().reasons.iter().map(|it| it.kind).collect::<Vec<_>>();
+        assert_eq!(kinds(Turn::default()), [ProblemKind::ServiceLagging]);
+        let sent = Turn { end: Some(TurnEnd::Terminated), is_sent: true, ..Turn::default() };
+        assert_eq!(kinds(sent), [ProblemKind::ServiceDown]);
     }
 }

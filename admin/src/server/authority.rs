@@ -50,6 +50,7 @@ impl Request {
             | Self::Token(_)
             | Self::RotateKey(_)
             | Self::FinishUpgrade
+            | Self::FlushHost { .. }
             | Self::Pause(..)
             | Self::Resume(_)
             | Self::Scrub(_)
@@ -194,6 +195,7 @@ mod tests {
         ("MIRROR REVOKE edge", "omt-----"),
         ("ROTATE_KEY", "omt-----"),
         ("FINISH_UPGRADE", "omt-----"),
+        ("FLUSH_HOST node1", "omt-----"),
         ("PAUSE all a new kernel", "omt-----"),
         ("RESUME", "omt-----"),
         ("SCRUB", "omt-----"),

@@ -78,7 +78,9 @@ impl Node for FakeNode {
             | Request::Mirror(_) => {
                 ticket.answer(Ok(Reply::Committed { index: 5 }));
             }
-            Request::Flush { .. } => ticket.answer(Ok(Reply::UpTo { index: 7 })),
+            Request::Flush { .. } | Request::FlushHost { .. } => {
+                ticket.answer(Ok(Reply::UpTo { index: 7 }));
+            }
             Request::Services(_) => ticket.answer(Ok(Reply::Services(Vec::new()))),
             Request::Alerts => {
                 ticket.answer(Ok(Reply::Alerts(pickbox_types::alert_board::AlertBoard::default())));

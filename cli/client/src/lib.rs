@@ -5,6 +5,7 @@
 mod advice;
 pub mod ask;
 pub mod barrier;
+pub mod departure;
 mod folders;
 pub mod hook_reports;
 mod host_folders;

@@ -94,7 +94,10 @@ fn change_members(
 ) -> Result<Reply, Refusal> {
     let members = status(log)?.members;
     let order = order(&change, &members)?;
-    check_departure(&order, log, engine)?;
+    // The check takes the word of the member that is to leave, which an intruder could use to stay.
+    if !matches!(change, MemberChange::Expel(_)) {
+        check_departure(&order, log, engine)?;
+    }
     let removed = match &order {
         Change::Remove(id) => Some(*id),
         _ => None,
@@ -192,7 +195,7 @@ fn order(change: &MemberChange, members: &[MemberStatus]) -> Result<Change, Refu
             };
             Change::Add { name: id.to_string(), address: address.to_string(), aim }
         }
-        MemberChange::Remove(id) => Change::Remove(find(id, members)?),
+        MemberChange::Remove(id) | MemberChange::Expel(id) => Change::Remove(find(id, members)?),
         MemberChange::Promote(id) => Change::Promote(find(id, members)?),
         MemberChange::Demote(id) => Change::Demote(find_server(
             id,

@@ -257,7 +257,7 @@ fn undo(
         earlier =
             before_undo(&UndoneNode { folder: &node.data_dir, is_dry: *dry_run, is_json: *json })?;
         membership = Membership::ask(node);
-        Ok(())
+        if *dry_run { Ok(()) } else { membership.send_last_changes(node) }
     };
     let (node, is_changed) =
         undo::undo(host, name.as_deref(), folder.as_deref(), *dry_run, prepare)?;

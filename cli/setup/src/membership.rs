@@ -3,10 +3,13 @@
 use pickbox_admin::StatusReport;
 use pickbox_admin::advice::Place;
 use pickbox_admin::node_report::Reached;
+use pickbox_admin::problems::{Problem, ProblemKind};
 use pickbox_admin::status::MemberRole;
+use pickbox_base::exit::CliError;
 use pickbox_base::installed::mark::adviser_of;
 use pickbox_base::settings::options::DaemonOptions;
 use pickbox_client::ask::fetch_status;
+use pickbox_client::departure::{FetchError, fetch_changes};
 use pickbox_support::terminal::shell_path;
 
 use crate::host_state::ExistingNode;
@@ -38,6 +41,35 @@ impl Membership {
     pub(super) fn ask(node: &DaemonOptions) -> Self {
         let status = node.admin.local_address().and_then(|address| fetch_status(address).ok());
         status.as_ref().map_or(Self::Unknown, Self::of)
+    }
+
+    /// Sends the last changes of a node whose cluster goes on. Once its daemon is stopped, it is removed like a dead host.
+    pub(super) fn send_last_changes(&self, node: &DaemonOptions) -> Result<(), CliError> {
+        let (Self::Needed { .. } | Self::Spare { .. }, Some(address)) =
+            (self, node.admin.local_address())
+        else {
+            return Ok(());
+        };
+        let status = fetch_status(address)?;
+        // The admin gives up a join. The files in the folder have never been the cluster's.
+        let is_joining = |it: &Problem| {
+            it.node_id == status.node_id
+                && matches!(it.kind, ProblemKind::ExistingFiles | ProblemKind::Joining)
+        };
+        if status.reasons.iter().any(is_joining) {
+            return Ok(());
+        }
+        let name = &status.node_id;
+        fetch_changes(&address.into(), name).map_err(|error| match error {
+            FetchError::Failed(error) => error,
+            FetchError::Unsent(why) => {
+                let flags = adviser_of(&node.data_dir).flags(Place::AnyHost);
+                CliError::Cluster(format!(
+                    "The daemon was not stopped, because {name} may have changes that the cluster lacks: {why}. To \
+                     leave them behind, first run: pickbox member remove {name} --force{flags}"
+                ))
+            }
+        })
     }
 
     fn of(status: &StatusReport) -> Self {

@@ -73,14 +73,18 @@ struct Add {
     wait: bool,
 }
 
-/// Remove a host from the cluster. The files in that host's folder stay. A service that runs there moves to a
-/// standby first. To retire the last host, run only `pickbox setup --undo`.
+/// Remove a host from the cluster. The files in that host's folder stay. If the host answers, its services
+/// move to standbys and its pending changes are fetched first; if that fails, it stays a member. To retire the last host, run only `pickbox setup --undo`.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "remove")]
 struct Remove {
     /// the name of the host
     #[argh(positional)]
     name: String,
+
+    /// ask the host nothing, as after a break-in; changes that it has not sent stay on its disk only
+    #[argh(switch)]
+    force: bool,
 }
 
 /// Replace a host with a new one. The old host is removed as soon as the new one votes.
@@ -167,19 +171,22 @@ pub(crate) fn run(arguments: &MemberArguments, shared: &SharedFlags) -> Result<E
     };
     // A node that removes itself may not answer afterwards.
     let is_named = !shared.json && !matches!(arguments.action, MemberAction::List(_));
-    let folder = is_named.then(|| session.folder_name());
+    // But the name may come from the status, for which all members are asked.
+    let is_forced = matches!(arguments.action, MemberAction::Remove(Remove { force: true, .. }));
+    let folder = (is_named && !is_forced).then(|| session.folder_name());
     let exit = match &arguments.action {
         MemberAction::List(_) => list(target, output),
         MemberAction::Add(Add { name, address, learner, wait }) => {
             let command = if *learner { "ADD_LEARNER" } else { "ADD_VOTER" };
             change(command, &[name, address], (*wait && !*learner).then_some(name))
         }
-        MemberAction::Remove(Remove { name }) => {
+        MemberAction::Remove(Remove { name, force: false }) => {
             refuse_last(&session, name)?;
             before_departure(&target, one_word(name)?, Departure::Removed)?;
-            let words = without_witness_words(session.status()?, name);
+            let words = without_witness_words(&session.status()?.members, name);
             change("REMOVE", &[name], None).inspect(|_| words.iter().for_each(say))
         }
+        MemberAction::Remove(Remove { name, force: true }) => expel(name, target, output),
         MemberAction::Replace(Replace { old, node_id, node_addr, wait }) => {
             before_departure(&target, one_word(old)?, Departure::Replaced)?;
             change("REPLACE", &[old, node_id, node_addr], wait.then_some(node_id))
@@ -197,8 +204,24 @@ pub(crate) fn run(arguments: &MemberArguments, shared: &SharedFlags) -> Result<E
             rotate_key(if *anyway { "ROTATE_KEY anyway" } else { "ROTATE_KEY" }, target, output)
         }
     }?;
-    if let Some(folder) = folder {
+    if is_named {
+        let folder = folder.unwrap_or_else(|| session.folder_name());
         say(format_args!("This changed the cluster that replicates {folder}."));
+    }
+    Ok(exit)
+}
+
+/// Removes a member without a request to it, so that no answer of an intruder counts.
+fn expel(name: &String, target: Target, output: Output) -> Result<Exit, CliError> {
+    let members: Vec<MemberReport> = ask::parse(&ask::ask(&target, "LOCAL MEMBERS json")?)?;
+    let exit =
+        MemberCommand::new("REMOVE", &[name, &"force".to_owned()], target, output)?.send(None)?;
+    without_witness_words(&members, name).iter().for_each(say);
+    if members.iter().any(|it| it.node_id == *name && !it.is_witness()) {
+        say(format_args!(
+            "Changes that {name} has not sent stay on its disk only. If it runs a service, a standby takes over when \
+             its lock has expired."
+        ));
     }
     Ok(exit)
 }
@@ -218,9 +241,10 @@ fn refuse_last(session: &Session, name: &str) -> Result<(), CliError> {
 }
 
 /// What the removal of this member means, if it is the witness.
-fn without_witness_words(status: &StatusReport, name: &str) -> Option<String> {
-    let servers = status.servers().filter(|it| it.role == MemberRole::Voter).count();
-    (status.is_witness(name) && servers == 2).then(|| {
+fn without_witness_words(members: &[MemberReport], name: &str) -> Option<String> {
+    let servers = members.iter().filter(|it| !it.is_witness() && it.role == MemberRole::Voter);
+    let is_witness = members.iter().any(|it| it.is_witness() && it.node_id == name);
+    (is_witness && servers.count() == 2).then(|| {
         format!(
             "Warning: {name} was the witness. Both servers are now needed for a majority, so replication and all \
              services stop if either one fails. To add a witness again, run `pickbox token create --witness`."

@@ -8,7 +8,8 @@ use pickbox_client::{Session, SharedFlags};
 use crate::shared::pause_state::{PauseState, besides, tell, who};
 
 /// Stop replicating, for maintenance or during an incident. A paused host sends no changes and writes none to its
-/// folder. The folder stays usable, and `pickbox status` shows who paused it and why.
+/// folder. The folder stays usable, and `pickbox status` shows who paused it and why. A host that runs a service
+/// refuses, unless you pass --all.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "pause")]
 pub(crate) struct PauseArguments {
@@ -16,7 +17,7 @@ pub(crate) struct PauseArguments {
     #[argh(positional)]
     why: Vec<String>,
 
-    /// pause all hosts; offline hosts pause when they return
+    /// pause all hosts, even those that run a service; offline hosts pause when they return
     #[argh(switch)]
     all: bool,
 }
@@ -42,9 +43,13 @@ pub(crate) fn pause(arguments: &PauseArguments, shared: &SharedFlags) -> Result<
         (true, true) => format!("All hosts are paused: {effect} until `pickbox resume --all`."),
         (true, false) => format!(
             "Not all hosts are paused: {silent} did not confirm, and may still be replicating {folder}. {node} is \
-             paused, and will pass on the order when it reaches them. To stop them now, run `pickbox pause` on their \
-             hosts, or stop pickboxd there."
+             paused, and will pass on the order when it reaches them. To stop them now, run `pickbox pause --all` on \
+             their hosts, or stop pickboxd there."
         ),
     };
-    tell(&state, shared.output(), &format!("{text}\n{}", besides(&answer)))
+    let services = state.services.iter().map(|(name, writer)| {
+        format!("{name} keeps running on {writer}. Its writes stay there, so no standby takes it over by itself.\n")
+    });
+    let services: String = services.collect();
+    tell(&state, shared.output(), &format!("{text}\n{services}{}", besides(&answer)))
 }

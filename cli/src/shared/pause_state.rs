@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
 use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_base::exit::{CliError, Exit};
@@ -10,6 +11,8 @@ use pickbox_base::text::subject::advised;
 use pickbox_client::StatusPoll;
 use pickbox_client::ask::Output;
 use pickbox_support::clock;
+use pickbox_types::node_status::NodeStatus;
+use pickbox_types::writers::WriterStatus;
 use serde::Serialize;
 
 /// How long the nodes may take to show that they follow an order.
@@ -24,6 +27,9 @@ pub(crate) struct PauseState {
     pub(crate) node_id: String,
     /// Nodes that are not known to follow the order.
     pub(crate) unconfirmed: Vec<String>,
+    /// The running services whose writers have barred a takeover, each with its writer.
+    #[serde(skip)]
+    pub(crate) services: Vec<(String, String)>,
 }
 
 impl PauseState {
@@ -37,13 +43,32 @@ impl PauseState {
         let mut poll = StatusPoll::new(target, None);
         loop {
             let mut report = poll.next_report()?;
+            // The admin may switch a writer off next, so the standbys have to know of its pause by then.
+            let is_unannounced = self.paused && has_unbarred_service(&report);
             report.nodes.retain(|node| self.all && !follows(node));
-            if report.nodes.iter().all(|node| node.reached == Reached::No) || clock::now() >= end {
+            let has_spread = report.nodes.iter().all(|node| node.reached == Reached::No);
+            if has_spread && !is_unannounced || clock::now() >= end {
                 let unconfirmed = report.nodes.into_iter().map(|node| node.node_id).collect();
-                return Ok(Self { node_id: report.node_id, unconfirmed, ..self });
+                let barred = report.writers.into_iter().filter(|it| it.is_running && is_barred(it));
+                let services = barred.map(|it| (it.label(), it.writer)).collect();
+                return Ok(Self { node_id: report.node_id, unconfirmed, services, ..self });
             }
         }
     }
+}
+
+fn is_barred(status: &WriterStatus) -> bool {
+    status.service.as_ref().is_some_and(|it| it.awaited_turn().is_some())
+}
+
+/// Whether a paused host runs a service, and is about to bar a takeover of it.
+fn has_unbarred_service(report: &StatusReport) -> bool {
+    let is_paused = |name: &String| {
+        let host = report.nodes.iter().find(|it| it.node_id == *name && it.reached == Reached::Yes);
+        host.and_then(|it| it.vitals.as_ref()).is_some_and(NodeStatus::is_paused)
+    };
+    let mut running = report.writers.iter().filter(|it| it.is_running && it.service.is_some());
+    report.leader_id.is_some() && running.any(|it| is_paused(&it.writer) && !is_barred(it))
 }
 
 /// The note about the former state that an answer may have after a semicolon, as a line.

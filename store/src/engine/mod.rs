@@ -58,6 +58,7 @@
 //! | `mounts` | finds the mounts that hide files or show old versions |
 //! | `local_attributes` | finds the attributes that a move of a service would drop |
 //! | `lost_turns` | records the directory of a service that this host has lost in a takeover |
+//! | `takeover_bar` | keeps the standbys from taking a service over while this host cannot send its changes |
 //! | `whole_cuts` | finds the newest cut of a service that this host has whole, if no reachable host has the last one |
 //!
 //! # Waiting
@@ -127,6 +128,8 @@ mod sightings;
 #[cfg(any(test, feature = "simulated"))]
 mod standstill;
 mod state;
+mod takeover_bar;
+mod takeover_bar_adapter;
 #[cfg(test)]
 mod tests;
 mod uneven_rows;

@@ -125,6 +125,7 @@ impl Engine {
         // Restores the files that were deleted before a rejected hold began, and answers the person.
         self.rejections_pass()?;
         self.flushes_pass()?;
+        self.peer_flushes_pass()?;
         self.path_reports_pass();
         self.peer_status_pass()?;
         self.directory_times_pass()?;
@@ -144,6 +145,7 @@ impl Engine {
         self.refuse_writes_without_space();
         self.give_up_reads(&Answer::NoSpace);
         self.give_up_flushes(&Answer::NoSpace);
+        self.peer_flushes_pass()?;
         // A person may decide a hold on a full disk too, and needs an answer. That changes only rows, and the index
         // keeps its changed pages in memory meanwhile. No restore begins, since writes are halted.
         self.holds_pass()?;

@@ -554,6 +554,7 @@ impl Engine {
         self.outbound_tick()?;
         self.clients_tick()?;
         self.last_changes_tick()?;
+        self.takeover_bars_tick()?;
         self.lost_turns_tick();
         self.service_attributes_tick()?;
         self.scrub_tick()?;
@@ -583,6 +584,7 @@ impl Engine {
             self.outbound_deadline(),
             self.clients_deadline(),
             self.last_changes_deadline(),
+            self.takeover_bars_deadline(),
             self.service_attributes_deadline(),
             self.cuts.deadline(self.clock.now_ms),
             self.guard_deadline(),

@@ -31,6 +31,7 @@ use crate::engine::ports::Outgoing;
 use crate::engine::rows::Rows;
 use crate::engine::scrub::Scrubs;
 use crate::engine::sightings::Sightings;
+use crate::engine::takeover_bar_adapter::TakeoverBars;
 use crate::engine::whole_cuts::StrandedServices;
 use crate::engine::writers::Writers;
 use crate::index::IndexDb;
@@ -93,6 +94,8 @@ pub struct Engine {
     pub(super) lost_turns: LostTurns,
     /// The services whose last cut no reachable host has.
     pub(super) stranded_services: StrandedServices,
+    /// What keeps the standbys from taking over the services whose changes this host cannot send.
+    pub(super) takeover_bars: TakeoverBars,
     pub(super) cuts: Cuts,
     pub(super) mounts: Mounts,
     /// Wakes the engine when a job on another thread has ended.

@@ -115,6 +115,13 @@ pub enum Query {
         /// The longest wait, in milliseconds.
         timeout_ms: u64,
     },
+    /// The same for the whole folder of any server.
+    FlushHost {
+        /// Its name.
+        node: String,
+        /// The longest wait, in milliseconds.
+        timeout_ms: u64,
+    },
     /// Answer when all changes up to an entry are in the folder.
     Wait {
         /// The entry; `None`: the newest committed one, which a majority confirms.
@@ -188,7 +195,7 @@ impl Query {
     /// Whether this request only waits, and changes nothing.
     #[must_use]
     pub fn is_barrier(&self) -> bool {
-        matches!(self, Self::Flush { .. } | Self::Wait { .. })
+        matches!(self, Self::Flush { .. } | Self::FlushHost { .. } | Self::Wait { .. })
     }
 }
 
@@ -326,7 +333,7 @@ pub enum Answer {
 }
 
 /// A number of files, with the paths of some of them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct PathSample {
     /// The number of files.
     pub count: usize,
@@ -349,7 +356,7 @@ impl PathSample {
 }
 
 /// The changes that a flush could not bring into the log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Partial {
     /// All other changes are committed at this index or before.
     pub index: Index,

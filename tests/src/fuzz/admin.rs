@@ -11,8 +11,10 @@ pub(super) fn lines(bytes: &[u8]) {
     let _commands = probe::stream(stream, usize::from(*piece), LINE_BYTES_MAX);
 }
 
-/// The requests of the programs that run beside a node.
-const REPORTS: [&str; 7] = [
+/// The requests that programs and commands make on their own.
+const REPORTS: [&str; 9] = [
+    "FLUSH_HOST node3 timeout 5",
+    "REMOVE node3 force",
     "HOOK ALERTS",
     r#"HOOK SENT {"hook":"a","is_open":true,"conflicts":0,"facts":[7]}"#,
     r#"SERVICE CHANGE {"directory":"a/b","action":{"report":[7,{"crashed":2}]}}"#,

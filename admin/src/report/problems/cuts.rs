@@ -118,7 +118,7 @@ fn of_writer(status: &WriterStatus, disk: WriterDisk) -> Option<Problem> {
 /// What a takeover would find.
 fn age_words(status: &WriterStatus) -> String {
     let seconds = status.unsent_ms.unwrap_or(0) / 1_000;
-    let takeover = if status.service.as_ref().and_then(ServiceRecord::stale_turn).is_some() {
+    let takeover = if status.service.as_ref().and_then(ServiceRecord::awaited_turn).is_some() {
         "so no standby takes over by itself".to_owned()
     } else {
         format!("and a takeover starts on it until it is {} s old", STALE_CUT_MS / 1_000)

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use pickbox_support::terminal::shell_word;
-use pickbox_types::cuts::STALE_CUT_MS;
+use pickbox_types::cuts::{CutMode, STALE_CUT_MS};
 use pickbox_types::name::RelPath;
+use pickbox_types::node_status::NodeStatus;
 use pickbox_types::services::{
     Ailment, HostTrouble, Notice, ServiceDetails, ServiceOrder, ServiceRecord, ServiceState,
     TurnEnd,
@@ -34,7 +35,7 @@ pub(in crate::report) fn of_service(report: &StatusReport, status: &WriterStatus
     });
     let texts = [
         (ProblemKind::ServiceFailing, failing_text(status, &ServiceDetails::default())),
-        (ProblemKind::ServiceDown, down_text(status)),
+        (ProblemKind::ServiceDown, down_text(report, status)),
         (ProblemKind::NoStandby, alone_text(report, status)),
         (ProblemKind::ServiceTwoVoters, two_voters),
     ];
@@ -204,11 +205,36 @@ fn failing_text(status: &WriterStatus, details: &ServiceDetails) -> Option<Strin
     ))
 }
 
-fn is_stale(status: &WriterStatus) -> bool {
-    status.service.as_ref().and_then(ServiceRecord::stale_turn).is_some()
+fn is_awaited(status: &WriterStatus) -> bool {
+    status.service.as_ref().and_then(ServiceRecord::awaited_turn).is_some()
 }
 
-fn down_text(status: &WriterStatus) -> Option<String> {
+/// Why the standbys wait for the writer without a limit, and what ends that. The record does not have the cause.
+fn awaited_advice(report: &StatusReport, status: &WriterStatus) -> String {
+    let writer = &status.writer;
+    let host = report.nodes.iter().find(|it| it.node_id == *writer);
+    let is_online = host.is_some_and(|it| it.reached == Reached::Yes);
+    let was_paused = host.and_then(|it| it.vitals.as_ref()).is_some_and(NodeStatus::is_paused);
+    let start = format!("Start {writer}, and run `pickbox resume --all` if it is still paused");
+    let (cause, remedy) = if is_online && was_paused {
+        ("it is paused".to_owned(), format!("Run `pickbox resume` on {writer}"))
+    } else if is_online {
+        let remedy = format!("If this lasts, solve the problems of {writer}");
+        ("it is still sending them".to_owned(), remedy)
+    } else if was_paused || status.cut_mode() != Some(CutMode::On) {
+        ("it was paused".to_owned(), start)
+    } else {
+        let minutes = STALE_CUT_MS / 60_000;
+        (format!("it was paused or its cuts failed for over {minutes} minutes"), start)
+    };
+    format!(
+        "only {writer} has its last changes, because {cause}, so no standby takes over by itself. {remedy}. To go on \
+         without those changes, run `pickbox service start {}`",
+        shell_word(status.label())
+    )
+}
+
+fn down_text(report: &StatusReport, status: &WriterStatus) -> Option<String> {
     let WriterStatus { directory, writer, .. } = status;
     let is_unsent = status.service.as_ref().and_then(ServiceRecord::unsent).is_some();
     let advice = match status.state {
@@ -220,12 +246,7 @@ fn down_text(status: &WriterStatus) -> Option<String> {
              `pickbox restore {} --at @{whole_at} --exact` on {writer}",
             shell_word(format!("./{directory}"))
         ),
-        _ if is_stale(status) => format!(
-            "its last cut lacks over {} minutes of changes, so no standby takes over by itself. Start {writer}, or run \
-             `pickbox service start {}` to go on without those changes",
-            STALE_CUT_MS / 60_000,
-            shell_word(status.label())
-        ),
+        _ if is_awaited(status) => awaited_advice(report, status),
         _ if is_unsent && !status.standbys.is_empty() => {
             format!("its standbys wait up to 90 s for the last changes of {writer}; start that host, or solve its problems")
         }
@@ -248,13 +269,20 @@ fn alone_text(report: &StatusReport, status: &WriterStatus) -> Option<String> {
     })
 }
 
+fn has_sent_all(status: &WriterStatus, node: &str) -> bool {
+    let mut turns = status.service.iter().flat_map(|it| &it.turns);
+    turns.rfind(|turn| turn.node == node).is_some_and(|turn| turn.is_sent)
+}
+
 fn of_host(status: &WriterStatus, node: &str, trouble: HostTrouble) -> Option<Problem> {
     let (directory, name) = (&status.directory, shell_word(status.label()));
     let advice = match trouble {
-        _ if status.writer == node && (status.is_running || is_stale(status)) => return None,
+        _ if status.writer == node && (status.is_running || is_awaited(status)) => return None,
         HostTrouble::Replaced => return None,
         // That problem says it for all hosts.
         HostTrouble::FailedToStart if status.state == Some(ServiceState::Failing) => return None,
+        // The host has stopped between sending its last changes and taking its bar down.
+        HostTrouble::LeftBehind if has_sent_all(status, node) => return None,
         HostTrouble::LeftBehind => {
             let text = format!(
                 "the service in {directory} was taken over before {node} had sent its last changes: {node} sets them \

@@ -102,6 +102,7 @@ impl StartService {
             service.order(ServiceAction::Restored)?;
         }
         service.fall_back_if_stranded()?;
+        service.warn_of_awaited_changes();
         show(&service.start(self.timeout)?, shared)
     }
 }
@@ -169,6 +170,16 @@ impl FoundService {
             report.node_id, report.applied_index
         ));
         Ok(())
+    }
+
+    /// Says what a start gives up, if the standbys are waiting for the last writer.
+    fn warn_of_awaited_changes(&self) {
+        if let Some(Turn { node, end: Some(_), .. }) = self.record.awaited_turn() {
+            say(format_args!(
+                "Warning: only {node} has the last changes of {}. Unless it sends them now, a standby goes on without them.",
+                shell_word(self.record.label())
+            ));
+        }
     }
 
     /// Starts the service, and waits until it runs.

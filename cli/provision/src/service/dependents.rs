@@ -9,6 +9,7 @@ use pickbox_base::exit::CliError;
 use pickbox_base::text::output::say;
 use pickbox_client::Session;
 use pickbox_client::ask::fetch_status;
+use pickbox_client::departure::{FetchError, fetch_changes};
 use pickbox_client::services::fetch_listed;
 use pickbox_support::terminal::shell_word;
 use pickbox_types::requests::Freshness;
@@ -31,7 +32,7 @@ pub enum Departure {
     Demoted,
 }
 
-/// Moves the services off a member, and warns of what they lose with it.
+/// Moves the services off a member, fetches its last changes, and warns of what the services lose with it.
 ///
 /// # Errors
 /// If writes would be lost.
@@ -64,6 +65,10 @@ pub fn before_departure(target: &Target, node: &str, how: Departure) -> Result<(
     if status.members.iter().all(|it| it.node_id != node) {
         return Ok(());
     }
+    // After the moves, since a service that runs keeps its files open.
+    if how != Departure::Demoted {
+        fetch_changes(target, node).map_err(|error| unfetched(error, node))?;
+    }
     let status =
         if services(&status).any(|it| it.writer == node) { fetch_status(target)? } else { status };
     let voters: Vec<_> = status.members.iter().filter(|it| it.role == MemberRole::Voter).collect();
@@ -84,6 +89,16 @@ pub fn before_departure(target: &Target, node: &str, how: Departure) -> Result<(
         }
     }
     Ok(())
+}
+
+fn unfetched(error: FetchError, node: &str) -> CliError {
+    match error {
+        FetchError::Failed(error) => error,
+        FetchError::Unsent(why) => CliError::Cluster(format!(
+            "{node} stays a member, because it may have changes that the cluster lacks: {why}. Try again when \
+             `pickbox flush` on {node} succeeds. To leave the changes behind, run `pickbox member remove {node} --force`."
+        )),
+    }
 }
 
 pub(super) fn services(status: &StatusReport) -> impl Iterator<Item = &WriterStatus> {

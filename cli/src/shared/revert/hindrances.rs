@@ -72,7 +72,7 @@ pub(crate) fn before(
             let sentence = format!(
                 "{name} {why}, and may have more changes that it has not sent. Run this again when they have arrived, \
                  or keep them out with `{}`.",
-                job.suggestion(&format!("member remove {name}"))
+                job.suggestion(&format!("member remove {name} --force"))
             );
             if concern.node.is_some() {
                 sentences.push(sentence);

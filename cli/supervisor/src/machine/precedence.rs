@@ -2,8 +2,8 @@
 //!
 //! The last writer goes first while it has unsent changes, then the host that the admin has chosen, and then the older
 //! tickets, of which those of hosts in trouble or with differing settings come last. Each of them only has a head start,
-//! so none can keep the service down for ever. The exception is a writer whose last cut is stale: only the admin can give
-//! up that many changes.
+//! so none can keep the service down for ever. The exception is a writer that was paused or whose last cut is
+//! stale: only the admin can give up that many changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -114,7 +114,7 @@ impl Vacancy {
                 let delay = if sight.keeps_losing() { PREFERENCE } else { Duration::ZERO };
                 return if sight.now < self.since + delay { Verdict::Defer } else { Verdict::Take };
             }
-            if !is_own && sight.record.stale_turn().is_some() {
+            if !is_own && sight.record.awaited_turn().is_some() {
                 self.free_since = None;
                 return Verdict::AwaitAdmin(turn.node.clone());
             }
@@ -295,9 +295,9 @@ mod tests {
     }
 
     #[test]
-    fn only_its_writer_or_the_admin_starts_a_service_whose_cut_is_stale() {
+    fn only_its_writer_or_the_admin_starts_a_service_whose_writer_has_barred_a_takeover() {
         let (ttl, end) = (Duration::from_secs(10), Some(TurnEnd::Lost));
-        let verdict = |me: &str, trouble| {
+        let verdict = |me: &str, trouble, cuts, is_sent| {
             let (node, path) = (me.to_owned(), RelPath::root());
             let assignment = &Assignment {
                 node,
@@ -308,7 +308,7 @@ mod tests {
                 setup: HostCondition::default(),
             };
             let record = &ServiceRecord {
-                turns: vec![Turn { node: "a".into(), end, cuts: CutMode::On, ..Turn::default() }],
+                turns: vec![Turn { node: "a".into(), end, cuts, is_sent, ..Turn::default() }],
                 hosts: [("a".to_owned(), trouble)].into(),
                 ..ServiceRecord::default()
             };
@@ -321,9 +321,13 @@ mod tests {
                 tickets,
             })
         };
-        let stale = Some(HostTrouble::LeftBehind);
-        assert_eq!(verdict("b", stale), Verdict::AwaitAdmin("a".into()));
-        assert_eq!([verdict("a", stale), verdict("b", None)], [Verdict::Take, Verdict::Take]);
+        let bar = Some(HostTrouble::LeftBehind);
+        for cuts in [CutMode::On, CutMode::Off, CutMode::Failed] {
+            assert_eq!(verdict("b", bar, cuts, false), Verdict::AwaitAdmin("a".into()));
+            assert_eq!(verdict("a", bar, cuts, false), Verdict::Take);
+            assert_eq!(verdict("b", None, cuts, false), Verdict::Take);
+            assert_eq!(verdict("b", bar, cuts, true), Verdict::Take);
+        }
     }
 
     #[test]

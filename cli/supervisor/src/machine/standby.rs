@@ -157,9 +157,10 @@ impl Standby {
     }
 
     fn begin_catch_up(self, goal: Goal, context: &mut Context<'_>) -> Transition {
-        // A whole turn may have passed between the decision and the lock.
+        // Between the decision and the lock, a whole turn may have passed, or the writer may have barred a takeover.
         if let (Goal::Claim(_), Some(record)) = (goal, &context.readings.record)
-            && !self.vacancy.as_ref().is_some_and(|vacancy| vacancy.lasts(record))
+            && (!self.vacancy.as_ref().is_some_and(|vacancy| vacancy.lasts(record))
+                || record.awaited_turn().is_some_and(|turn| turn.node != context.assignment.node))
         {
             context.effects.push(Effect::ReleaseLock);
             return self.rest(LOOK_EVERY);
@@ -225,8 +226,8 @@ impl Standby {
         let Assignment { node, name, .. } = context.assignment;
         let Some(record) = &context.readings.record else { return };
         let trouble = match (record.trouble_on(node), self.behind_since) {
-            // The daemon ends this, with its next cut.
-            _ if record.stale_turn().is_some_and(|turn| turn.node == *node) => return,
+            // The daemon ends this, when it has sent the changes.
+            _ if record.awaited_turn().is_some_and(|turn| turn.node == *node) => return,
             (Some(HostTrouble::LeftBehind), Some(_)) => return,
             (_, Some(since)) if context.readings.now < since + NOT_READY => return,
             _ if self.lack.is_some() => self.lack,
@@ -293,8 +294,8 @@ impl Standby {
             Verdict::Defer => self.rest(LOOK_EVERY),
             Verdict::AwaitAdmin(node) => {
                 let message = format!(
-                    "waiting for {node}, because the last cut of {} is too old for a takeover. `pickbox status` shows \
-                     how to go on without its changes.",
+                    "waiting for {node}, because it was paused or its cuts have failed, so only it has the last \
+                     changes in {}. `pickbox status` shows how to go on without them.",
                     assignment.path
                 );
                 self.tell(message, context);

@@ -3,6 +3,7 @@
 use crate::engine::clients::flush_waits::Flushes;
 use crate::engine::clients::path_reports::PathReports;
 use crate::engine::clients::placement_waits::PlacementWaits;
+use crate::engine::clients::remote_flushes::PeerFlush;
 use crate::engine::clients::sent_decisions::SentDecisions;
 
 /// All these requests, by kind.
@@ -16,6 +17,8 @@ pub(in crate::engine) struct Barriers {
     pub(in crate::engine) path_reports: PathReports,
     /// Approvals and rejections of another node's hold: they wait for that node's answer.
     pub(in crate::engine) decisions: SentDecisions,
+    /// The flushes that other nodes have asked for. Each is among `flushes` until its answer, which bounds them.
+    pub(super) peer_flushes: Vec<PeerFlush>,
 }
 
 impl Barriers {

@@ -26,6 +26,7 @@
 //! | `recent_changes.rs` | the newest changes, in memory |
 //! | `flush.rs` | waits until the log has this folder's changes |
 //! | `flush_waits.rs` | the flushes that wait |
+//! | `remote_flushes.rs` | flushes the folder of another node |
 //! | `waits.rs` | waits until folders show an entry |
 //! | `placement_waits.rs` | those waits, of clients and of other nodes |
 //! | `shown.rs` | decides whether this folder shows an entry |
@@ -78,6 +79,7 @@ pub(super) mod placement_waits;
 pub(super) mod read_queue;
 mod reads;
 pub(super) mod recent_changes;
+mod remote_flushes;
 mod remote_holds;
 mod requests;
 mod restore;

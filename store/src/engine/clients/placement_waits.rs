@@ -178,6 +178,7 @@ impl PlacementWaits {
             PeerResponse::Placed { .. }
             | PeerResponse::Why(_)
             | PeerResponse::HeldFiles(_)
+            | PeerResponse::Flush(_)
             | PeerResponse::NodeStatus(..)
             | PeerResponse::Lacks { .. }
             | PeerResponse::Ordered { .. }

@@ -213,6 +213,7 @@ impl Engine {
             | Query::ClearHook(_)
             | Query::Alerts
             | Query::ChangeAlerts(_)
+            | Query::FlushHost { .. }
             | Query::Cluster => return Ok(()),
         };
         let found = !lines.is_empty();

@@ -16,9 +16,9 @@ use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 
 /// Time that the holder has to answer a decision.
-const ANSWER_MS: u64 = 10_000;
+pub(super) const ANSWER_MS: u64 = 10_000;
 /// Decisions that may wait for an answer; one more is answered `Busy`.
-const SENT_MAX: usize = 64;
+pub(super) const SENT_MAX: usize = 64;
 
 impl Engine {
     /// The other member that the id of a hold (`NODE-NUMBER`) names; `None` if it names no other member. A choice of

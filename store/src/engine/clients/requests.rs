@@ -47,19 +47,13 @@ impl Engine {
             Query::Approve(choice) | Query::Reject(choice) if self.holder_of(&choice).is_some() => {
                 self.request_cluster_status(request)?;
             }
-            Query::Approve(choice) => {
-                let answer = self.approve(&choice)?;
-                (request.reply)(answer);
-            }
+            Query::Approve(choice) => (request.reply)(self.approve(&choice)?),
             // The first deletions of an accident were committed before the hold began: they *escaped* it. A rejection
             // restores them too, and its answer waits a while for that.
             Query::Reject(choice) => self.reject_with_escaped(Decider::Client(request), &choice)?,
             // An *order* to pause or resume is stored on this disk and sent to the others beside the log, so it works
             // without a majority.
-            Query::SetPause(scope, why) => {
-                let answer = self.order(scope, why)?;
-                (request.reply)(answer);
-            }
+            Query::SetPause(scope, why) => self.order_request(request, scope, why)?,
             Query::Scrub(kind) => (request.reply)(self.order_scrub(kind)?),
             // These depend on the latest agreed state. The first two ask all members, including those that joined a
             // moment ago.
@@ -97,6 +91,7 @@ impl Engine {
                 (request.reply)(Answer::Alerts(self.index.alert_board().cloned()));
             }
             Query::Flush { below, timeout_ms } => self.flush(request, below, timeout_ms),
+            Query::FlushHost { node, timeout_ms } => self.flush_host(request, &node, timeout_ms)?,
             Query::Wait { index: Some(index), .. } => self.wait_for(request, index)?,
             Query::Wait { index: None, .. } => {
                 // The wait is for all that is committed. Only a majority can say what that is, even if the client asked

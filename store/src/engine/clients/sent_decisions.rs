@@ -1,5 +1,5 @@
 //! Requests about another node's *hold* (changes that await a person's decision), while they wait for that node's
-//! answer: approvals, rejections, and listings of the held files.
+//! answer: approvals, rejections, and listings of the held files. Flushes of another node wait here too.
 //!
 //! A decision is sent only once, since the hold may grow beyond what the person saw. So without an answer, its outcome
 //! is unknown.
@@ -13,7 +13,7 @@ use pickbox_types::requests::{Answer, Query, Request};
 #[derive(Debug)]
 pub(super) struct SentDecision {
     pub(super) request: Request,
-    /// The node that has the hold.
+    /// The node that is to answer.
     pub(super) holder: NodeId,
     pub(super) holder_name: String,
     pub(super) until_ms: u64,
@@ -51,8 +51,8 @@ impl SentDecisions {
     /// Tells the clients of the chosen requests that no answer came.
     pub(super) fn give_up(&mut self, is_meant: impl Fn(&SentDecision) -> bool) {
         for (_, sent) in self.waiting.extract_if(.., |_, sent| is_meant(sent)) {
-            // A listing changes nothing, so it can simply be repeated.
-            if matches!(sent.request.query, Query::HeldFiles { .. }) {
+            // A listing or a flush can simply be repeated.
+            if matches!(sent.request.query, Query::HeldFiles { .. } | Query::FlushHost { .. }) {
                 let why = format!("{} did not answer. Try again", sent.holder_name);
                 (sent.request.reply)(Answer::TimedOut(why));
                 continue;

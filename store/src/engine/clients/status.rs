@@ -159,7 +159,7 @@ impl Engine {
         Ok(())
     }
 
-    fn writer_statuses(&self) -> Vec<WriterStatus> {
+    pub(in crate::engine) fn writer_statuses(&self) -> Vec<WriterStatus> {
         let index = &self.index;
         WriterStatus::all(index.rules(), index.locks(), index.services(), index.snapshots())
     }

@@ -6,7 +6,7 @@
 //! | `peer_status`, `peer_status_cache` | collect the status of all nodes |
 //! | `compare`, `comparison` | check that all nodes get the same state from the log |
 //! | `clocks` | compares the wall clocks |
-//! | `pause`, `pause_order` | distribute and store an order to pause replication |
+//! | `pause`, `pause_order`, `pause_refusal` | distribute, store or refuse an order to pause replication |
 //! | `quorum`, `leader_state` | answer clients while there is no leader |
 //! | `upgrade`, `level_upgrade` | raise the *level*, the version of the rules for applying the log |
 //! | `founding_mark` | remembers that a cluster is new, so that it raises its level by itself |
@@ -27,6 +27,7 @@ pub(super) mod leader_state;
 mod level_upgrade;
 mod pause;
 pub(super) mod pause_order;
+mod pause_refusal;
 pub mod peer_codec;
 mod peer_exchange;
 pub mod peer_requests;

@@ -11,11 +11,12 @@ use pickbox_fs::{FolderError, NewFile, Properties};
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::advice::inert;
 use pickbox_types::name::Name;
-use pickbox_types::requests::{Answer, Scope};
+use pickbox_types::requests::{Answer, Request, Scope};
 use pickbox_types::why::cut;
 use pickbox_types::xattr::Xattrs;
 
 use crate::engine::cluster::pause_order::{Order, Pause};
+use crate::engine::cluster::pause_refusal::pause_refusal;
 use crate::engine::cluster::peer_requests::PeerRequest;
 use crate::engine::disk::state_dir::files_called;
 use crate::engine::fatal::Fatal;
@@ -77,12 +78,43 @@ impl Engine {
         Ok(true)
     }
 
-    /// A person pauses or resumes this node, or all. The answer has the former pause, if there was one.
-    pub(in crate::engine) fn order(
+    /// A person pauses or resumes this node, or all.
+    pub(in crate::engine) fn order_request(
         &mut self,
+        request: Request,
         scope: Scope,
         why: Option<String>,
-    ) -> Result<Answer, Fatal> {
+    ) -> Result<(), Fatal> {
+        // On a host that is paused already, the order changes only the reason.
+        let pauses_alone = scope == Scope::Here && why.is_some() && !self.cluster.pause.is_on();
+        if pauses_alone && pause_refusal(self.writer_name(), &self.writer_statuses()).is_some() {
+            // The refusal names a standby. One that was just paused or has died still holds its ticket.
+            return self.request_cluster_status(request);
+        }
+        (request.reply)(self.order(scope, why)?);
+        Ok(())
+    }
+
+    /// Answers an order to pause this node that was about to be refused, now that the other nodes have reported.
+    pub(super) fn reconsider_pause(&mut self, why: Option<String>) -> Result<Answer, Fatal> {
+        let is_fit = |peer: &NodeId| {
+            self.cluster.peer_statuses.current(*peer).is_some_and(|it| !it.is_paused())
+        };
+        let fit: Vec<_> =
+            self.peers().into_iter().filter(is_fit).map(|peer| self.member_name(peer)).collect();
+        let mut writers = self.writer_statuses();
+        for status in &mut writers {
+            status.standbys.retain(|node| fit.contains(node));
+        }
+        match pause_refusal(self.writer_name(), &writers) {
+            Some(refusal) => Ok(Answer::Blocked(refusal)),
+            // The service has left meanwhile.
+            None => self.order(Scope::Here, why),
+        }
+    }
+
+    /// Carries out the order of a person. The answer has the former pause, if there was one.
+    fn order(&mut self, scope: Scope, why: Option<String>) -> Result<Answer, Fatal> {
         let why = why.map(|mut why| {
             cut(&mut why);
             why

@@ -15,7 +15,9 @@ use pickbox_types::why::{
 };
 
 use crate::engine::cluster::pause_order::Order;
-use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse, QUESTIONS_VERSION};
+use crate::engine::cluster::peer_requests::{
+    FlushOutcome, PeerRequest, PeerResponse, QUESTIONS_VERSION,
+};
 use crate::engine::peer_message::PeerMessage;
 
 /// Reads the bytes of a request or response and encodes the result again, for the fuzzer. `None` if the bytes are
@@ -79,6 +81,7 @@ pub fn examples() -> Vec<Vec<u8>> {
         PeerRequest::Approve { hold: "node2-1".to_owned() },
         PeerRequest::Reject { hold: "node2-1".to_owned() },
         PeerRequest::HeldFiles { hold: "node2-1".to_owned(), skip: 300 },
+        PeerRequest::Flush { timeout_ms: 5_000 },
     ];
     let tells = [
         PeerResponse::Placed { index },
@@ -94,6 +97,8 @@ pub fn examples() -> Vec<Vec<u8>> {
         PeerResponse::OverwritesDecided { count: 300 },
         PeerResponse::NoHold { why: "node2 has no hold node2-1".to_owned() },
         PeerResponse::HeldFiles(HeldFiles { paths: vec![RelPath::root()], more: true }),
+        PeerResponse::Flush(FlushOutcome::Done(index)),
+        PeerResponse::Flush(FlushOutcome::Partial(Box::default())),
     ];
     let ends = "old".parse().map(|name| PeerRequest::SnapshotEnds { name, before: index });
     let asks = asks.into_iter().chain(ends);

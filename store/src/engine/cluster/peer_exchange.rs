@@ -104,6 +104,7 @@ impl Engine {
                 self.mirror_signs_off(name);
                 return Ok(());
             }
+            PeerRequest::Flush { timeout_ms } => return self.flush_for(from, number, *timeout_ms),
             PeerRequest::NodeStatus => {
                 // A client looks at the status on that node, so this one measures its latency too.
                 self.looked_at();
@@ -155,6 +156,9 @@ impl Engine {
             }
             PeerResponse::HeldFiles(page) => {
                 self.clients.barriers.decisions.answer(from, number, Answer::HeldFiles(page));
+            }
+            PeerResponse::Flush(outcome) => {
+                self.clients.barriers.decisions.answer(from, number, outcome.into());
             }
             PeerResponse::NoHold { why } => {
                 self.clients.barriers.decisions.answer(from, number, Answer::NoHold(why));

@@ -10,7 +10,7 @@ use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::name::RelPath;
 use pickbox_types::node_status::NodeStatus;
-use pickbox_types::requests::HeldFiles;
+use pickbox_types::requests::{HeldFiles, Partial};
 use pickbox_types::snapshots::SnapshotName;
 use pickbox_types::why::{NodeFacts, cut};
 use serde::{Deserialize, Serialize};
@@ -21,6 +21,9 @@ use crate::engine::cluster::pause_order::Order;
 /// response of another version is dropped. Single kinds were added without a new version. Each is sent only where it is
 /// understood, which the *level* (the version of the rules for applying the log) or the node's status shows.
 pub(in crate::engine) const QUESTIONS_VERSION: u8 = 1;
+
+/// The paths of each kind that the response to a flush names. It counts the others.
+const UNFLUSHED_NAMED_MAX: usize = 2;
 
 /// A request to another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,6 +87,12 @@ pub enum PeerRequest {
         /// Its name.
         name: String,
     },
+    /// Flush the whole folder, because a person wants to remove the node. It is sent once, and only to nodes that know
+    /// level 13.
+    Flush {
+        /// The longest wait, in milliseconds.
+        timeout_ms: u64,
+    },
 }
 
 /// A response of another node.
@@ -144,6 +153,21 @@ pub enum PeerResponse {
     },
     /// The page of the files of a hold.
     HeldFiles(HeldFiles),
+    /// The end of a flush.
+    Flush(FlushOutcome),
+}
+
+/// How a flush for another node has ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FlushOutcome {
+    /// All changes are committed at this index or before.
+    Done(Index),
+    /// The same, except for these files.
+    Partial(Box<Partial>),
+    /// A further flush may succeed. The text says what this one waited for.
+    Late(String),
+    /// A person has to act first. The text says how.
+    Blocked(String),
 }
 
 impl PeerResponse {
@@ -152,7 +176,15 @@ impl PeerResponse {
     /// that the peer has the omitted contents, and the last page of a hold would hide files from the admin.
     pub(super) fn bounded(mut self) -> Self {
         match &mut self {
-            Self::Waits { why } | Self::Blocked { why } | Self::NoHold { why } => cut(why),
+            Self::Waits { why }
+            | Self::Blocked { why }
+            | Self::NoHold { why }
+            | Self::Flush(FlushOutcome::Late(why) | FlushOutcome::Blocked(why)) => cut(why),
+            Self::Flush(FlushOutcome::Partial(partial)) => {
+                for sample in [&mut partial.open, &mut partial.held, &mut partial.unreadable] {
+                    sample.paths.truncate(UNFLUSHED_NAMED_MAX);
+                }
+            }
             Self::Why(facts) => facts.bound(),
             Self::NodeStatus(vitals, _) => vitals.bound(),
             Self::Placed { .. }
@@ -162,6 +194,7 @@ impl PeerResponse {
             | Self::Decided { .. }
             | Self::OverwritesDecided { .. }
             | Self::HeldFiles(_)
+            | Self::Flush(FlushOutcome::Done(_))
             | Self::FolderMode { .. } => {}
         }
         self

@@ -63,6 +63,11 @@ impl Engine {
                 Query::Approve(_) | Query::Reject(_) | Query::HeldFiles { .. } => {
                     self.send_decision(request)?;
                 }
+                Query::FlushHost { ref node, timeout_ms } => {
+                    let node = node.clone();
+                    self.send_flush(request, node, timeout_ms)?;
+                }
+                Query::SetPause(_, why) => (request.reply)(self.reconsider_pause(why)?),
                 // The leader asks this itself, before it removes versions by their age.
                 Query::CompareClocks => self.clocks_received(&others),
                 _ => (request.reply)(Answer::Cluster(Box::new(status.clone()), others.clone())),

@@ -6,22 +6,20 @@
 //! version that a row can mean.
 //!
 //! Such a service *falls back* to single files for a while, or until it does anything else. Any other service *stalls*:
-//! the log stays at its last cut, and the attempts go on. If that cut gets too old, the log is told, and takeovers wait
-//! for the admin.
+//! the log stays at its last cut, and the attempts go on. If that cut gets too old, `takeover_bar` makes takeovers
+//! wait for the admin.
 
 use pickbox_types::cuts::{CutTrouble, STALE_CUT_MS};
 use pickbox_types::name::RelPath;
 use pickbox_types::record::{Body, Record};
-use pickbox_types::services::{HostTrouble, ServiceAction};
 use pickbox_types::stat::Kind;
 
+use super::Cuts;
 use super::service::{ServiceCuts, Trouble};
 use super::step::Step;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::transfers::content_of;
-
-/// The interval in which a report about a stale cut is repeated until the log shows it. Its answer is not awaited.
-const REPORT_AGAIN_MS: u64 = 2_000;
+use crate::engine::takeover_bar::CutHealth;
 
 impl Step<'_> {
     /// Decides what follows now that cuts keep failing. `covers` is the number of the last flush that the failed attempt
@@ -56,8 +54,6 @@ impl Step<'_> {
             }
         }
         service.trouble = Some(trouble);
-        // Until an attempt succeeds again, `report_stale_cut` must not tell the log that the last cut is recent.
-        service.is_current = false;
         Ok(())
     }
 
@@ -197,36 +193,19 @@ impl Step<'_> {
         }
         Ok(())
     }
+}
 
-    /// Tells the log when the last cut becomes too old for an automatic takeover, and when it no longer is. The writer
-    /// has to say so in advance, since the standbys cannot ask a dead host how much they would lose.
-    pub(super) fn report_stale_cut(&mut self, service: &mut ServiceCuts) {
-        let now_ms = self.now_ms;
-        let Some(record) = self.view.index().services().at(&service.directory) else { return };
-        // The log's last turn has no cuts. `stale_turn` would never show the report, so it would be repeated for ever.
-        let Some(turn) = record.cut_turn() else { return };
-        if now_ms < service.report_ms {
-            return;
-        }
-        // `hosts` are those that have the service, and the report would add this one. A host that was removed from the
-        // service would then pass for a standby again. So a writer that is not listed reports no stale cut.
-        if !record.hosts.contains_key(&turn.node) {
-            return;
-        }
+impl Cuts {
+    /// How the cuts of a directory fare.
+    pub(in crate::engine) fn health(&self, directory: &RelPath, now_ms: u64) -> CutHealth {
+        // A service that has fallen back sends single files, so the age of its last cut says nothing.
+        let cutting = self.services.get(directory).filter(|_| self.covers(directory));
         // Old changes alone are not enough: a large cut may simply take long. Nor are failures alone, while a takeover
         // would lose only recent changes. Either would keep the standbys from taking over for no reason.
-        let is_stale = service.pace.keeps_failing()
-            && service.draft.since_ms.is_some_and(|since_ms| now_ms >= since_ms + STALE_CUT_MS);
-        let trouble = match record.stale_turn() {
-            None if is_stale => Some(HostTrouble::LeftBehind),
-            // Only a success clears the mark. After a restart no failure is known yet, but the last cut is as old as
-            // before.
-            Some(_) if service.is_current => None,
-            _ => return,
-        };
-        service.report_ms = now_ms + REPORT_AGAIN_MS;
-        // `Stand` sets this host's trouble in the record of the service; `name: None` leaves the service's name alone.
-        // `LeftBehind` says that this host has changes which a takeover would leave behind.
-        self.change_service(&service.directory, ServiceAction::Stand { name: None, trouble });
+        match cutting.filter(|it| it.pace.keeps_failing()).map(|it| it.draft.since_ms) {
+            None => CutHealth::Working,
+            Some(Some(since_ms)) if now_ms >= since_ms + STALE_CUT_MS => CutHealth::Stale,
+            Some(_) => CutHealth::Failing,
+        }
     }
 }

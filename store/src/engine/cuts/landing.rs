@@ -72,8 +72,6 @@ impl Step<'_> {
             service.pace.found_nothing(attempt.began_ms);
         }
         service.trouble = None;
-        // If the log was told that the last cut is too old for a takeover, that can be taken back now.
-        service.is_current = true;
         attempt.phase = Phase::Landing(Landing {
             index: self.view.index().position().index,
             leaving: draft.entries.keys().cloned().collect(),

@@ -241,12 +241,6 @@ pub(super) struct ServiceCuts {
     /// Whether a pause of the running service has succeeded. From then on, a failure to pause does not turn cuts off:
     /// the service relies on them, and single files could give a standby a state that it never had.
     pub(super) was_paused: bool,
-    /// Whether an attempt has succeeded since cuts last kept failing. Only then is the log told that the last cut is no
-    /// longer too old for a takeover. It is false at first: after a restart no failure is known, but the last cut is as
-    /// old as before, and a standby could take over without the later changes.
-    pub(super) is_current: bool,
-    /// The earliest time at which the log is told again whether the last cut is too old for a takeover.
-    pub(super) report_ms: u64,
     /// A file that a cut has carried while it was open, in spite of the rule `open=skip`. A cut without it would be a
     /// state that never existed. The path is kept for the alarm about that rule.
     pub(super) unskipped: Option<RelPath>,

@@ -28,7 +28,7 @@ pub(super) enum Task {
     Advance,
     /// Take a further step if the attempt has left this phase. If it has not, it waits for an event, and would loop.
     AdvanceFrom(Option<Discriminant<Phase>>),
-    /// Tell the log whether the last cut is too old for a takeover, and answer a supervisor that has waited long enough.
+    /// Answer a supervisor that has waited long enough.
     Report,
     /// Compare up to so many marked paths with the log. The limit ends the pass in time to renew locks.
     Survey(usize),
@@ -183,7 +183,6 @@ impl<'a> Step<'a> {
                 if has_moved { step.advance(service) } else { Ok(()) }
             }),
             Task::Report => self.with_service(directory, |step, service| {
-                step.report_stale_cut(service);
                 // The service starts on the first answer. So that waits longer during a switch, or its first writes
                 // would be sent file by file.
                 service.supervisor.answer_if_due(step.now_ms, service.switch.is_under_way());

@@ -172,6 +172,7 @@ impl Engine {
             lags: crate::engine::lag::Lags::default(),
             lost_turns: crate::engine::lost_turns::LostTurns::default(),
             stranded_services: crate::engine::whole_cuts::StrandedServices::new(),
+            takeover_bars: crate::engine::takeover_bar_adapter::TakeoverBars::default(),
             service_attributes: crate::engine::local_attributes_adapter::ServiceAttributes::default(
             ),
             cuts: Cuts::default(),

@@ -69,6 +69,7 @@ mod restore;
 mod reused_names;
 mod roots;
 mod rot;
+mod routine_commands;
 mod second_copy;
 mod service_order;
 mod silent_changes;

@@ -116,7 +116,7 @@ pub enum HostTrouble {
     /// Its last start there failed.
     FailedToStart,
     /// Another host has taken over without this one's last changes. On the last writer, see
-    /// [`ServiceRecord::stale_turn`].
+    /// [`ServiceRecord::awaited_turn`].
     LeftBehind,
     /// The host was replaced, and no supervisor has reported there since. The locks of the former one may still be held.
     Replaced,
@@ -315,11 +315,12 @@ impl ServiceRecord {
         self.turns.last().filter(|turn| turn.cuts == CutMode::On)
     }
 
-    /// That turn, if its host has reported that the last cut is [too old](crate::cuts::STALE_CUT_MS) for a takeover.
-    /// A further cut ends this, and so does the admin's order to start the service.
+    /// The unsent turn, if its host has barred a takeover: it is paused, or its last cut is
+    /// [too old](crate::cuts::STALE_CUT_MS). The host ends this when it has sent its changes, and so does the admin's
+    /// order to start the service.
     #[must_use]
-    pub fn stale_turn(&self) -> Option<&Turn> {
-        self.cut_turn().filter(|turn| self.trouble_on(&turn.node) == Some(HostTrouble::LeftBehind))
+    pub fn awaited_turn(&self) -> Option<&Turn> {
+        self.unsent().filter(|turn| self.trouble_on(&turn.node) == Some(HostTrouble::LeftBehind))
     }
 
     /// Whether it has run with cuts since they were last off. Cuts are turned on before it starts, so they count only

@@ -43,6 +43,8 @@ use Use::{Drawn, InTrial, NotDrawn};
 
 requests! {
     Query::Flush { .. }, "flush" => Drawn(Barriers, 20, |it| Some(it.flush()));
+    Query::FlushHost { .. }, "flush a host" =>
+        NotDrawn("it only passes a flush on to another host, and flushes are drawn on all hosts");
     Query::Wait { .. }, "wait" => Drawn(Barriers, 40, |it| Some(it.wait()));
     Query::Status, "status" => Drawn(Reports, 8, |_| Some(Query::Status));
     Query::Cluster, "cluster status" => Drawn(Reports, 2, |_| Some(Query::Cluster));

@@ -112,9 +112,25 @@ fn delete_all(site: &mut Site<'_>, _: Target) -> Result<(), String> {
     Ok(())
 }
 
+/// The writer refuses, so the admin pulls the brake for all hosts, and resumes the others first.
 fn pause(site: &mut Site<'_>, Target { at, .. }: Target) -> Result<(), String> {
+    let order = |scope| Query::SetPause(scope, Some("maintenance".to_owned()));
     (site.paused, site.attended_from) = (Some(at), site.hindrance_end());
-    site.world.ask(at, Query::SetPause(Scope::Here, Some("maintenance".to_owned())))
+    site.world.ask(at, order(Scope::Here))?;
+    if site.runs_on() != Some(at) {
+        return Ok(());
+    }
+    site.world.ask(at, order(Scope::All))?;
+    let paused_at = site.world.now();
+    let until = paused_at + site.ttl;
+    site.expect("time passes", 2 * site.ttl, |it| it.world.now() > until)?;
+    for other in (0..site.managers.len()).filter(|other| *other != at) {
+        site.world.ask(other, Query::SetPause(Scope::Here, None))?;
+    }
+    // The service has outlasted its lock, so the writer has reached the log since the pause.
+    let has_gone_on = site.program.as_ref().is_some_and(|it| it.started <= paused_at);
+    site.ledger.pause.is_on = has_gone_on && site.paused.is_some();
+    Ok(())
 }
 
 fn terminate_supervisor(site: &mut Site<'_>, Target { at, .. }: Target) -> Result<(), String> {

@@ -31,6 +31,15 @@ pub(super) const KINDS: [&str; 6] = [SAME_HOST, OTHER_HOST, CRASHED, ABSENT, OVE
 /// How long the standbys wait for a living writer, as the manual states it.
 const PATIENCE: Duration = Duration::from_secs(90);
 
+/// A pause of the host on which the service ran last.
+#[derive(Default)]
+pub(super) struct WriterPause {
+    /// Whether it lasts, and the admin has not asked to go on without that host.
+    pub(super) is_on: bool,
+    /// Whether another host has taken over meanwhile, although the turn was not sent. Nothing excuses that.
+    is_overtaken: bool,
+}
+
 #[derive(Default)]
 pub(super) struct Ledger {
     last_number: u64,
@@ -47,6 +56,7 @@ pub(super) struct Ledger {
     lock: Option<Index>,
     excuse: Option<&'static str>,
     is_taken_over: bool,
+    pub(super) pause: WriterPause,
     /// Whether the admin has given up committed writes. Only the judge of cuts checks the next start then.
     has_fallen_back: bool,
     /// The nodes that the record has called left behind, and those that it has to.
@@ -89,8 +99,8 @@ impl Ledger {
         let (state, directory) = (world.log.state(), directory());
         let troubles = world.service_record().into_iter().flat_map(|it| &it.hosts);
         let left = troubles.filter(|(_, trouble)| **trouble == Some(HostTrouble::LeftBehind));
-        // On the last writer, that is the report of a stale cut.
-        let writer = world.service_record().and_then(|it| Some(&it.stale_turn()?.node));
+        // On the last writer, that is the bar against a takeover.
+        let writer = world.service_record().and_then(|it| Some(&it.awaited_turn()?.node));
         self.reported.extend(left.map(|(node, _)| node).filter(|it| Some(*it) != writer).cloned());
         if self.is_taken_over {
             return;
@@ -103,6 +113,10 @@ impl Ledger {
         let node = world.hosts[self.host].name();
         self.is_taken_over =
             state.rules().writers().any(|(path, it)| path == directory && it.node != node);
+        if self.is_taken_over && std::mem::take(&mut self.pause.is_on) {
+            let turns = world.service_record().into_iter().flat_map(|it| &it.turns);
+            self.pause.is_overtaken = turns.rev().nth(1).is_some_and(|turn| !turn.is_sent);
+        }
     }
 
     fn excuse_for_takeover(&self, world: &World, network: &Network) -> Option<&'static str> {
@@ -128,6 +142,9 @@ impl Ledger {
 
     /// Compares the directory on which the service starts with the one that it has left.
     pub(super) fn judge_start(&mut self, world: &mut World, at: usize) -> Result<(), String> {
+        if self.pause.is_overtaken {
+            return Err(format!("host {at} has overtaken the paused host {} unasked", self.host));
+        }
         let found = files_of(world, at);
         if std::mem::take(&mut self.has_fallen_back) {
             self.files.clone_from(&found);

@@ -131,6 +131,8 @@ impl<'a> Site<'a> {
     /// Runs `pickbox service` on some host.
     pub(super) fn order(&mut self, action: ServiceAction) -> Result<(), String> {
         let at = self.world.random.below(self.managers.len());
+        // With a start, the admin gives up the changes of a paused writer.
+        self.ledger.pause.is_on &= action != ServiceAction::Start;
         self.world.ask(at, Query::Services)?;
         self.world.ask(at, Query::ChangeService(ServiceChange { directory: directory(), action }))
     }
@@ -268,7 +270,8 @@ impl<'a> Site<'a> {
         }
         self.visit_at = self.world.now() + VISIT_EVERY;
         if let Some(at) = self.paused.take_if(|at| !self.world.hosts[*at].is_down()) {
-            self.world.ask(at, Query::SetPause(Scope::Here, None))?;
+            self.ledger.pause.is_on = false;
+            self.world.ask(at, Query::SetPause(Scope::All, None))?;
         }
         if self.world.features.has(Feature::Holds) {
             for at in 0..self.managers.len() {

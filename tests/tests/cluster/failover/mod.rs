@@ -13,6 +13,7 @@ mod names;
 mod older_promises;
 mod orders;
 mod patches;
+mod paused_writers;
 mod pausing;
 pub(crate) mod pinned;
 mod restoring;

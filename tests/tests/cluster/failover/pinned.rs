@@ -123,13 +123,13 @@ fn an_export_that_gets_no_new_cut_warns_and_has_the_last_one() {
     let cluster = Cluster::start(3);
     let owner = serve(&cluster, 0);
     work(&cluster, 0, "echo sent >rows");
-    cluster.assert_prints(0, &["pause", "for a test"], 0, &[]);
+    cluster.assert_prints(0, &["pause", "--all", "for a test"], 0, &[]);
     run_job(&cluster, "echo unsent >rows");
     let backup = cluster.root().join("backup");
     let warning = "warning: the export lacks the latest writes in";
     cluster.assert_prints(0, &["export", ".", "--to", backup.to_str().unwrap()], 0, &[warning]);
     assert_eq!(fs::read_to_string(backup.join("app/rows")).unwrap(), "sent\n");
-    cluster.assert_prints(0, &["resume"], 0, &[]);
+    cluster.assert_prints(0, &["resume", "--all"], 0, &[]);
     stop(owner);
 }
 

@@ -59,6 +59,9 @@ fn the_advice_of_an_undo_fits_the_members_that_are_left() {
     let Some(mut host) = TwoFolders::start() else { return };
     host.must(UNDO);
     host.must("by_hand peer 8003 --join 127.0.0.1:8002; pickbox member promote web2 --wait --folder shared");
+    host.must("pickbox pause --folder shared; echo last >/srv/shared/upload");
+    host.says("undo", 1, "pickbox member remove web1 --force");
+    host.must("pickbox resume --folder shared");
     host.says("undo", 0, "Replication has stopped on web2");
     host.must(
         "wait $(<shared.pid); start shared shared; pickbox member remove web2 --folder shared",

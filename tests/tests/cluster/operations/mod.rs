@@ -9,6 +9,7 @@ mod left_behind;
 mod members;
 mod pause;
 mod recovery;
+mod removal;
 mod rotation;
 mod routine;
 mod tokens;

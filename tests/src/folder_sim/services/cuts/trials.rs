@@ -140,7 +140,7 @@ impl Site<'_> {
             return self.recover();
         }
         self.expect("the cut is stale", Duration::from_millis(STALE_CUT_MS) + RECOVERY, |it| {
-            it.world.service_record().and_then(ServiceRecord::stale_turn).is_some()
+            it.world.service_record().and_then(ServiceRecord::awaited_turn).is_some()
         })?;
         crash_host(self, Target { at, is_alone: false })?;
         self.managers[at].boot_at(Time::MAX);
