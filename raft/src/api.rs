@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
-use pickbox_raft_core::Redundancy;
 pub use pickbox_raft_core::event::{Aim, Change, ChangeRefusal, TransferFailure};
 use pickbox_raft_core::ids::{
     ClusterId, Incarnation, Index, LogPosition, NodeId, ReadId, Serial, Term,
 };
 use pickbox_raft_core::log::{Entry, Proposal};
 use pickbox_raft_core::members::{JoinToken, Member, Members};
+use pickbox_raft_core::{Redundancy, Unfitness};
 use pickbox_support::histogram::Histogram;
 
 use crate::net::{Protocol, Runs};
@@ -75,6 +75,8 @@ pub enum Command {
     /// Refuse older protocols with all members; see
     /// [`Handle::require_protocol`](crate::Handle::require_protocol).
     RequireProtocol(Protocol),
+    /// Whether the disk of this witness is full. The leader learns that.
+    DiskFull(bool),
     /// Report the status; answered at once, even without a leader.
     Status(Sender<Status>),
     /// Check that the log's threads are running. The consensus thread passes this on, and the log
@@ -198,6 +200,10 @@ pub struct Status {
     pub changing: bool,
     /// Whether any one voter could be lost now. Only the leader of a cluster with a witness knows.
     pub redundancy: Option<Redundancy>,
+    /// Why the witness would not vote in time. Only the leader and the witness itself know.
+    pub witness_unfitness: Option<Unfitness>,
+    /// Whether this server has no leader, and the witness has just refused to vote for it.
+    pub is_refused_by_witness: bool,
     /// The join tokens in force, including expired ones, which leaders refuse.
     pub tokens: Vec<JoinToken>,
     /// Why other members refuse this node, as texts for an operator.

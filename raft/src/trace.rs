@@ -223,6 +223,8 @@ const fn name(event: &CoreEvent) -> &'static str {
         CoreEvent::Arriving(_) => "arriving",
         CoreEvent::RoundTrip(_) => "round-trip",
         CoreEvent::Superseded(_) => "superseded",
+        CoreEvent::Rested(_) => "rested",
+        CoreEvent::DiskFull(_) => "disk-full",
     }
 }
 

@@ -8,12 +8,19 @@
 use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_raft_core::members::{Departed, Member, MemberRole, Members};
 
-use crate::disk::{Disk, DiskResult};
+use crate::disk::{Disk, DiskResult, RealDisk};
 use crate::net::Vouched;
 use crate::roster;
 
 /// The length of the segments of its log. Blank entries are small, and so may its disk be.
 pub(crate) const SEGMENT_BYTES: u32 = 1024 * 1024;
+
+/// Whether the disk of a witness lacks the room for the next two segments. Its writes do not show that, since they go
+/// into a segment that it has already.
+#[must_use]
+pub fn is_disk_full(disk: &RealDisk) -> bool {
+    disk.free_bytes().is_some_and(|free| free < 2 * u64::from(SEGMENT_BYTES))
+}
 
 /// Whether the witness with this state directory was dismissed by a server that founded the cluster anew.
 ///

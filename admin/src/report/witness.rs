@@ -4,8 +4,8 @@
 //! everything, and only each server knows whether it is in touch with the witness. They raise alarms among their
 //! vitals, and the server that is asked turns those into problems.
 //!
-//! The kinds of problems are frozen. So a missing second copy is a `no-standby` without a directory, and a witness that
-//! does not work is `unreachable` or `joining`.
+//! A missing second copy is a `no-standby` without a directory. A witness that does not work is `unreachable`, `joining`
+//! or `witness-unfit`.
 
 use pickbox_types::alarm::Alarm;
 use pickbox_types::node_status::NodeStatus;
@@ -25,7 +25,7 @@ pub struct WitnessState {
     pub node_id: String,
     /// Where the servers reach it.
     pub address: String,
-    /// Whether it votes, follows a leader, and is in touch with each server that answers.
+    /// Whether it would vote in time, follows a leader, and is in touch with each server that answers.
     pub is_working: bool,
     /// See [`StatusReport::may_have_one_copy`].
     pub one_copy: bool,
@@ -41,6 +41,19 @@ pub fn unreached_alarm(witness: &str, address: &str, server: &str) -> Alarm {
          two can connect to the other. `systemctl status 'pickbox-witness@*'` there shows its state"
     );
     Alarm { member: Some(witness.to_owned()), ..Alarm::new(ProblemKind::Unreachable, text) }
+}
+
+/// The alarm of a server to which the witness has refused its vote, while the other server is missing. A refusal does not
+/// say which of its two reasons it has.
+#[must_use]
+pub fn refused_alarm(server: &str, missing: &str) -> Alarm {
+    let text = format!(
+        "there is no leader, {missing} cannot be reached, and the witness refuses to vote for {server}. If this lasts \
+         more than a few seconds, {missing} has changes that {server} lacks, or still leads and is only cut off from \
+         {server}. Start {missing}, or wait for it. Only if {missing} is lost for good, run `pickbox recover` on \
+         {server} to see how to go on without its changes"
+    );
+    Alarm::new(ProblemKind::NoQuorum, text)
 }
 
 /// The alarm that stands for the leader's judgement while there is none.
@@ -111,7 +124,9 @@ impl StatusReport {
 
     /// Whether a problem from a server's alarms must be left to [`Self::witness_problems`], which knows whose word counts.
     pub(super) fn is_judged_with_witness(&self, reported: &Problem) -> bool {
-        self.witness().is_some() && matches!(reported.kind, ONE_COPY | ProblemKind::Unreachable)
+        use ProblemKind::{NoQuorum, Unreachable, WitnessUnfit};
+        self.witness().is_some()
+            && matches!(reported.kind, ONE_COPY | NoQuorum | Unreachable | WitnessUnfit)
     }
 
     /// The problem of the witness, and that of a missing second copy.
@@ -141,9 +156,11 @@ impl StatusReport {
         let MemberReport { node_id: name, address, .. } = witness;
         let alarm = if !witness.connected {
             unreached_alarm(name, address, &self.node_id)
+        } else if let Some(unfit) = self.alarm(ProblemKind::WitnessUnfit) {
+            // This may be why it is behind, or does not vote yet.
+            unfit
         } else if witness.role == MemberRole::Voter {
-            let mut alarms = self.answers().flat_map(|(_, vitals)| vitals.alarms());
-            alarms.find(|alarm| alarm.kind == ProblemKind::Unreachable)?
+            self.alarm(ProblemKind::Unreachable)?
         } else {
             Alarm::new(ProblemKind::Joining, "the witness is catching up, and does not vote yet")
         };
@@ -158,19 +175,14 @@ impl StatusReport {
         })
     }
 
-    /// Why a server that reaches the witness has no leader, if the other server is missing. It cannot tell a refused
-    /// vote from an election that is under way.
+    /// An alarm of this kind from a server that has just answered.
+    fn alarm(&self, kind: ProblemKind) -> Option<Alarm> {
+        self.answers().flat_map(|(_, vitals)| vitals.alarms()).find(|alarm| alarm.kind == kind)
+    }
+
+    /// Why there is no leader, if the witness has refused a server its vote.
     pub(super) fn refused_vote_words(&self) -> Option<String> {
-        self.witness().filter(|witness| witness.connected)?;
-        let servers = || self.voters().filter(|voter| !voter.is_witness());
-        let missing = &servers().find(|server| !server.connected)?.node_id;
-        let present = &servers().find(|server| server.connected)?.node_id;
-        Some(format!(
-            "there is no leader, and {missing} cannot be reached. If this lasts more than a few seconds, {missing} has \
-             changes that {present} lacks, so the witness does not vote for {present}. Start {missing}, or wait for \
-             it. Only if {missing} is lost for good, run `pickbox recover` on {present} to see how to go on without \
-             those changes"
-        ))
+        self.witness().and(self.alarm(ProblemKind::NoQuorum)).map(|alarm| alarm.text)
     }
 }
 
@@ -240,6 +252,22 @@ mod tests {
     }
 
     #[test]
+    fn an_unfit_witness_has_that_one_problem_even_if_it_is_behind_too() {
+        let mut report = with_witness();
+        for kind in [ProblemKind::Unreachable, ProblemKind::WitnessUnfit, ProblemKind::Late] {
+            raise(
+                &mut report,
+                0,
+                Alarm { member: Some("node3".to_owned()), ..Alarm::new(kind, "slow") },
+            );
+        }
+        let report = report.judged();
+        assert_eq!(ids(&report), ["witness-unfit,member=node3"]);
+        assert_eq!(report.verdict, ClusterVerdict::Degraded);
+        assert!(!report.witness_state().unwrap().is_working);
+    }
+
+    #[test]
     fn only_the_leader_says_that_there_is_one_copy() {
         let mut report = with_witness();
         raise(&mut report, 1, unconfirmed_alarm());
@@ -252,10 +280,17 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_gets_no_vote_names_the_one_to_wait_for() {
+    fn only_a_server_that_was_refused_a_vote_names_the_one_to_wait_for() {
         let mut report = StatusReport { leader_id: None, ..with_witness() };
         report.members[0].connected = false;
         report.nodes[0].reached = Reached::No;
+        let waiting = report.clone().judged();
+        assert!(
+            waiting.reasons[0].text.starts_with("there is no leader at the moment"),
+            "{:?}",
+            waiting.reasons
+        );
+        raise(&mut report, 1, refused_alarm("node2", "node1"));
         let report = report.judged();
         assert_eq!(ids(&report), ["no-quorum,member=node2", "unreachable,member=node1"]);
         for words in ["Start node1, or wait for it", "run `pickbox recover` on node2"] {

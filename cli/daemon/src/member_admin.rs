@@ -491,6 +491,8 @@ pub(crate) mod tests {
             redundancy: None,
             tokens: Vec::new(),
             alarms: Vec::new(),
+            witness_unfitness: None,
+            is_refused_by_witness: false,
             is_log_full: false,
             is_removed: false,
             is_excluded: false,

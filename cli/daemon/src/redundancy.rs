@@ -4,12 +4,14 @@
 //! `pickbox_admin::witness` turns the alarms into problems.
 
 use crossbeam_channel::Sender;
-use pickbox_admin::witness::{ONE_COPY, one_copy_alarm, unconfirmed_alarm, unreached_alarm};
+use pickbox_admin::witness::{
+    ONE_COPY, one_copy_alarm, refused_alarm, unconfirmed_alarm, unreached_alarm,
+};
 use pickbox_admin::{Code, Refusal};
 use pickbox_raft::Handle;
 use pickbox_raft::api::{Change, MemberStatus, Status};
-use pickbox_raft_core::Redundancy;
 use pickbox_raft_core::ids::NodeId;
+use pickbox_raft_core::{Delays, Redundancy, Unfitness};
 use pickbox_types::alarm::Alarm;
 use pickbox_types::problem_kind::ProblemKind;
 use pickbox_types::requests::{Answer, Freshness, PeerReport, Query, Request};
@@ -21,6 +23,7 @@ use crate::status_report::tell;
 pub(crate) fn alarms(log: &Status) -> Vec<Alarm> {
     let Some(witness) = witness_of(log) else { return Vec::new() };
     let name = &witness.member.name;
+    let unfit = log.witness_unfitness.map(|unfitness| unfit_alarm(unfitness, name, log));
     let of_witness = if witness.connected {
         let text = "the witness is connected, but does not answer the leader, or has not stored the latest list of \
                     hosts. If this lasts, check its disk and its log";
@@ -31,7 +34,49 @@ pub(crate) fn alarms(log: &Status) -> Vec<Alarm> {
     } else {
         Some(unreached_alarm(name, &witness.member.address, &name_of(log.node, &log.members)))
     };
-    of_witness.into_iter().chain(one_copy(log)).collect()
+    // What a witness reported before it went away says nothing now.
+    let unfit = unfit.filter(|_| witness.connected);
+    of_witness.into_iter().chain(unfit).chain(one_copy(log)).chain(refused_vote(log)).collect()
+}
+
+/// The alarm that a takeover would not be in time. It is about the machine with the longest delay.
+fn unfit_alarm(unfitness: Unfitness, witness: &str, log: &Status) -> Alarm {
+    let of_witness = |text| Alarm {
+        member: Some(witness.to_owned()),
+        ..Alarm::new(ProblemKind::WitnessUnfit, text)
+    };
+    let Unfitness::Slow(Delays { sync, server_sync, server, round_trip }) = unfitness else {
+        return of_witness(format!(
+            "the witness's disk is full, so it may stop voting, and cannot restart. Free some space on {witness}"
+        ));
+    };
+    let longest = sync.max(server_sync).max(round_trip);
+    let seconds = longest.as_secs_f64();
+    let risk = "too slow for a takeover, so a service could lose its lock when a server fails";
+    if longest == sync {
+        of_witness(format!(
+            "the witness is {risk}. A write to its disk takes {seconds:.1} s or more. Stop other programs that write \
+             to that disk on {witness}, or replace the disk or the witness"
+        ))
+    } else if longest == round_trip {
+        of_witness(format!(
+            "the witness is {risk}. A round trip to it takes {seconds:.1} s. Check the network to {witness}, or \
+             replace the witness with a closer one"
+        ))
+    } else {
+        let text = format!(
+            "its disk is {risk}. A write to the replicated log takes {seconds:.1} s. Stop other programs that write to \
+             the disk of its state directory, or replace that disk"
+        );
+        Alarm { member: Some(name_of(server, &log.members)), ..Alarm::new(ProblemKind::Late, text) }
+    }
+}
+
+/// The alarm that this server needs the witness's vote, and was refused it.
+fn refused_vote(log: &Status) -> Option<Alarm> {
+    let missing = voting_servers(log).find(|it| !it.connected)?;
+    let me = name_of(log.node, &log.members);
+    log.is_refused_by_witness.then(|| refused_alarm(&me, &missing.member.name))
 }
 
 fn witness_of(log: &Status) -> Option<&MemberStatus> {
@@ -45,7 +90,7 @@ fn voting_servers(log: &Status) -> impl Iterator<Item = &MemberStatus> {
 /// The alarm that a second copy is missing, as far as this server can tell.
 fn one_copy(log: &Status) -> Option<Alarm> {
     match log.redundancy {
-        Some(Redundancy::Full | Redundancy::WitnessBehind) => None,
+        Some(Redundancy::Full | Redundancy::WitnessBehind | Redundancy::WitnessUnfit) => None,
         Some(Redundancy::ServerBehind(server)) => Some(behind_alarm(log, server)),
         Some(Redundancy::LeaderCatchesUp) => Some(catching_up_alarm(log)),
         Some(Redundancy::OneServer) => {
@@ -215,6 +260,46 @@ mod tests {
         assert_eq!(kinds(&log), [ProblemKind::Unreachable, ONE_COPY]);
         log.members.pop();
         assert_eq!(kinds(&log), [], "there is no witness");
+    }
+
+    #[test]
+    fn a_slow_takeover_is_the_problem_of_the_machine_with_the_longest_delay() {
+        let quick = Delays { server: TWO, ..Delays::default() };
+        let seconds = std::time::Duration::from_secs(2);
+        for (unfitness, member, remedy) in [
+            (Unfitness::DiskFull, "node3", "Free some space on node3"),
+            (Unfitness::Slow(Delays { sync: seconds, ..quick }), "node3", "that disk on node3"),
+            (
+                Unfitness::Slow(Delays { round_trip: seconds, ..quick }),
+                "node3",
+                "the network to node3",
+            ),
+            (
+                Unfitness::Slow(Delays { server_sync: seconds, ..quick }),
+                "node2",
+                "its state directory",
+            ),
+        ] {
+            let log =
+                Status { witness_unfitness: Some(unfitness), ..leader(Redundancy::WitnessUnfit) };
+            let [alarm] = &alarms(&log)[..] else { panic!("{:?}", alarms(&log)) };
+            assert!(
+                alarm.member.as_deref() == Some(member) && alarm.text.contains(remedy),
+                "{alarm:?}"
+            );
+            assert_eq!(alarm.kind == ProblemKind::WitnessUnfit, member == "node3");
+        }
+    }
+
+    #[test]
+    fn a_refused_vote_is_an_alarm_only_while_the_other_server_is_missing() {
+        for (is_refused, is_missing) in [(true, true), (true, false), (false, true)] {
+            let mut log = Status { is_refused_by_witness: is_refused, ..follower() };
+            log.role.leader = None;
+            log.members[0].connected = !is_missing;
+            let is_raised = alarms(&log).contains(&refused_alarm("node2", "node1"));
+            assert_eq!(is_raised, is_refused && is_missing);
+        }
     }
 
     #[test]

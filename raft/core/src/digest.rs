@@ -1,6 +1,6 @@
 //! A hash for model checkers: equal for two nodes that will behave the same.
 //!
-//! The patterns have no `..`, so a new field cannot be forgotten. Three things are left out or
+//! The patterns have no `..`, so a new field cannot be forgotten. Four things are left out or
 //! converted, because they do not affect behaviour:
 //!
 //! - Times are relative to now, because the core compares them only with now, or with sums of now.
@@ -8,9 +8,12 @@
 //! - The random generator is left out. It decides only over timeouts. The model must have an
 //!   election timeout of one microsecond, which leaves nothing to draw; otherwise behaviours are
 //!   missed.
+//! - What matters only after milliseconds is left out, and so is what is only reported. A run of
+//!   the model must be shorter than that.
 
 use core::hash::{Hash, Hasher};
 
+use crate::backoff::Backoff;
 use crate::journal::Journal;
 use crate::machine::{Config, Core};
 use crate::progress::Peer;
@@ -26,8 +29,12 @@ impl Core {
         let Self {
             config,
             now,
+            rested: _,
             random: _,
             round_trip,
+            backoff: Backoff { doublings, doubled: _, overdue },
+            witness_refused: _,
+            proof: _,
             hard_state,
             log,
             journal,
@@ -53,7 +60,7 @@ impl Core {
         (id, election_timeout, heartbeat_interval, disk_stall_timeout, pre_vote, limits)
             .hash(hasher);
         (hard_state, log, commit, apply_queue, members_changed, announced, fatal).hash(hasher);
-        round_trip.hash(hasher);
+        (round_trip, doublings, overdue).hash(hasher);
         is_superseded.hash(hasher);
         journal.digest(*now, hasher);
         role.digest(*now, journal, hasher);
@@ -80,17 +87,28 @@ impl RoleState {
                     leader.map(|KnownLeader { from: id, at }| (id, at.map(|at| from(now, at))));
                 (leader, from(now, *deadline)).hash(hasher);
             }
-            Self::Candidate(Candidate { ballot, votes, own_vote, deadline }) => {
-                1_u8.hash(hasher);
-                let own_vote = journal.durable().distance_to(*own_vote);
-                let mut votes = votes.clone();
-                votes.sort_unstable_by_key(|(voter, _)| *voter);
-                (ballot, votes, own_vote, from(now, *deadline)).hash(hasher);
+            Self::Candidate(candidate) => {
+                (1_u8, from(now, candidate.deadline)).hash(hasher);
+                candidate.digest(now, journal, hasher);
             }
             Self::Leader(leader) => {
                 2_u8.hash(hasher);
                 leader.digest(now, hasher);
             }
+        }
+    }
+}
+
+impl Candidate {
+    /// Without the deadline, which an overdue election gets anew.
+    fn digest(&self, now: Time, journal: &Journal, hasher: &mut impl Hasher) {
+        let Self { ballot, votes, own_vote, began, deadline: _, overdue } = self;
+        let own_vote = journal.durable().distance_to(*own_vote);
+        let mut votes = votes.clone();
+        votes.sort_unstable_by_key(|(voter, _)| *voter);
+        (ballot, votes, own_vote, from(now, *began), overdue.is_some()).hash(hasher);
+        if let Some(election) = overdue {
+            election.digest(now, journal, hasher);
         }
     }
 }
@@ -101,6 +119,7 @@ impl Leader {
             peers,
             start,
             heartbeat_due,
+            answers_due,
             round,
             waiting_reads,
             confirming_reads,
@@ -109,7 +128,7 @@ impl Leader {
             transfer,
             uncommitted_bytes,
             slow_disk_pause_until,
-            witness: WitnessFeed { released, next_batch, unshared, settled, left_out },
+            witness: WitnessFeed { released, next_batch, unshared, settled, left_out, link: _ },
         } = self;
         (released, next_batch.map(|due| from(now, due)), unshared, settled, left_out).hash(hasher);
         for peer in peers {
@@ -117,7 +136,7 @@ impl Leader {
         }
         (start, from(now, *heartbeat_due), round, read_index, uncommitted_bytes).hash(hasher);
         (waiting_reads, confirming_reads, changes).hash(hasher);
-        from(now, *slow_disk_pause_until).hash(hasher);
+        (answers_due.since(now), from(now, *slow_disk_pause_until)).hash(hasher);
         let transfer = transfer
             .map(|Transfer { to, deadline, is_requested }| (to, from(now, deadline), is_requested));
         transfer.hash(hasher);
@@ -162,6 +181,7 @@ impl Journal {
             waits_since,
             sample,
             sync_time,
+            last_sync: _,
         } = self;
         let ahead = |tag| durable.distance_to(tag);
         (ahead(*issued), ahead(*hard_state), ahead(*log), durable_index, sync_time).hash(hasher);

@@ -1,8 +1,10 @@
 //! Elections: pre-votes, votes, the leader's lease, and taking over on request.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use crate::backoff::Backoff;
 use crate::event::{Fatal, RoleReason};
 use crate::ids::{IoSeq, LogPosition, NodeId, Term};
 use crate::log::HardState;
@@ -15,6 +17,8 @@ use crate::time::Time;
 /// The shortest election timeout in round trips: one for the pre-vote, one for the vote, the rest
 /// for syncs.
 const ROUND_TRIPS: u32 = 4;
+/// The election timeouts for which a refusal by the witness is current. A candidate asks again sooner.
+const REFUSAL_LASTS: u32 = 4;
 
 impl Core {
     /// The election timeout: the configured one, but no shorter than an election takes.
@@ -25,9 +29,17 @@ impl Core {
     /// A random time between T and 2T from now, so that ties are broken. With a slow disk it is one
     /// T later, so that other nodes lead.
     pub(crate) fn draw_deadline(&mut self) -> Time {
-        let timeout = self.election_timeout();
+        self.draw_deadline_after(self.election_timeout())
+    }
+
+    /// The same for the outcome of an election, which gets longer after late answers.
+    fn draw_election_deadline(&mut self) -> Time {
+        self.draw_deadline_after(self.backoff.stretch(self.election_timeout(), self.now))
+    }
+
+    fn draw_deadline_after(&mut self, timeout: Duration) -> Time {
         let spread = self.draw(timeout);
-        let grace = if self.is_disk_slow() { timeout } else { Duration::ZERO };
+        let grace = if self.is_disk_slow() { self.election_timeout() } else { Duration::ZERO };
         self.now.after(timeout).after(spread).after(grace)
     }
 
@@ -36,17 +48,31 @@ impl Core {
         Duration::from_micros(self.random.below(micros))
     }
 
+    /// At the end of each step: elections return to normal once a leader has committed an entry of this term.
+    pub(crate) fn end_backoff(&mut self) {
+        if self.leader().is_some() && self.log.term_at(self.commit) == Some(self.hard_state.term) {
+            self.backoff = Backoff::default();
+        }
+    }
+
+    /// Whether this node has no leader, and the witness has just refused to vote for it.
+    #[must_use]
+    pub fn is_refused_by_witness(&self) -> bool {
+        let lasts = self.election_timeout() * REFUSAL_LASTS;
+        self.leader().is_none() && self.witness_refused.is_some_and(|at| self.now.since(at) < lasts)
+    }
+
     pub(crate) fn on_election_timeout(&mut self, deadline: Time) {
+        if self.awaits_winner() {
+            self.backoff.on_timeout(self.hard_state.term);
+        }
         // A tick this late means that the process was suspended. Messages from the leader may be
         // waiting, so they are read before this node campaigns.
         let late = self.now.since(deadline) > self.config.heartbeat_interval;
-        if late && !self.is_only_voter() {
+        // Nobody can answer a vote that has not left, and another term would wait for the same disk.
+        if (late && !self.is_only_voter()) || self.is_storing_vote() {
             let deadline = self.draw_deadline();
-            match &mut self.role {
-                RoleState::Follower(follower) => follower.deadline = deadline,
-                RoleState::Candidate(candidate) => candidate.deadline = deadline,
-                RoleState::Leader(_) => {}
-            }
+            self.set_deadline(deadline);
         } else if self.may_campaign() && !self.is_superseded {
             let ballot = match self.config.pre_vote {
                 PreVote::On => Ballot::Pre,
@@ -55,6 +81,32 @@ impl Core {
             self.campaign(ballot, RoleReason::ElectionTimeout);
         } else {
             self.become_follower(None, RoleReason::ElectionTimeout);
+        }
+    }
+
+    /// Whether this node has voted in this term, and knows no winner.
+    fn awaits_winner(&self) -> bool {
+        self.hard_state.voted_for.is_some() && self.leader().is_none()
+    }
+
+    /// Whether its vote is not durable yet. The vote leaves only then, and so do a candidate's requests.
+    pub(crate) fn is_storing_vote(&self) -> bool {
+        self.awaits_winner() && self.journal.hard_state > self.journal.durable()
+    }
+
+    /// This node's vote has become durable. If that took all the time of the election, the time begins anew.
+    pub(crate) fn on_vote_stored(&mut self) {
+        if self.backoff.on_answer(self.hard_state.term, self.now) {
+            let deadline = self.draw_election_deadline();
+            self.set_deadline(deadline);
+        }
+    }
+
+    fn set_deadline(&mut self, deadline: Time) {
+        match &mut self.role {
+            RoleState::Follower(follower) => follower.deadline = deadline,
+            RoleState::Candidate(candidate) => candidate.deadline = deadline,
+            RoleState::Leader(_) => {}
         }
     }
 
@@ -90,10 +142,23 @@ impl Core {
                 let spread = self.draw(half);
                 self.now.after(half).after(spread)
             }
-            Ballot::Real | Ballot::Handover => self.draw_deadline(),
+            Ballot::Real | Ballot::Handover => self.draw_election_deadline(),
         };
-        self.role =
-            RoleState::Candidate(Candidate { ballot, votes: Vec::new(), own_vote, deadline });
+        let overdue = match &mut self.role {
+            RoleState::Candidate(former) if ballot == Ballot::Pre => match former.ballot {
+                Ballot::Pre => former.overdue.take(),
+                Ballot::Real | Ballot::Handover => Some(Box::new(former.clone())),
+            },
+            _ => None,
+        };
+        self.role = RoleState::Candidate(Candidate {
+            ballot,
+            votes: Vec::new(),
+            own_vote,
+            began: self.now,
+            deadline,
+            overdue,
+        });
         self.announce(reason);
         let last = self.log.last();
         let voters: Vec<NodeId> = self.log.members().everyone().collect();
@@ -129,13 +194,30 @@ impl Core {
             let term = self.hard_state.term;
             self.write_hard_state(HardState { term, voted_for: Some(to) });
         }
-        let deadline = self.draw_deadline();
+        let deadline = self.draw_election_deadline();
         if let RoleState::Follower(follower) = &mut self.role {
             follower.deadline = deadline;
         }
     }
 
+    /// Returns from a pre-vote to the election whose time had run out, if this is a new answer to it. Otherwise a voter
+    /// that always takes longer than the timeout would never elect anybody.
+    fn resume_election(&mut self, from: NodeId, ballot: Ballot) {
+        let RoleState::Candidate(candidate) = &mut self.role else { return };
+        let is_awaited = |election: &mut Box<Candidate>| {
+            election.ballot == ballot && election.votes.iter().all(|(voter, _)| *voter != from)
+        };
+        let Some(election) = candidate.overdue.take_if(is_awaited) else { return };
+        let deadline = self.draw_election_deadline();
+        self.role = RoleState::Candidate(Candidate { deadline, ..*election });
+        self.announce(RoleReason::LateVote);
+    }
+
     pub(crate) fn on_vote_reply(&mut self, from: NodeId, ballot: Ballot, verdict: VoteAnswer) {
+        if from.is_witness() && matches!(self.role, RoleState::Candidate(_)) {
+            self.witness_refused = (verdict == VoteAnswer::Refused).then_some(self.now);
+        }
+        self.resume_election(from, ballot);
         let RoleState::Candidate(candidate) = &mut self.role else { return };
         if candidate.ballot != ballot || candidate.votes.iter().any(|(voter, _)| *voter == from) {
             return;
@@ -160,7 +242,9 @@ impl Core {
         match (tally, candidate.ballot) {
             (VoteResult::Open, _) => {}
             (VoteResult::Won, Ballot::Pre) => self.campaign(Ballot::Real, RoleReason::PreElected),
-            (VoteResult::Won, Ballot::Real | Ballot::Handover) => self.become_leader(),
+            (VoteResult::Won, Ballot::Real | Ballot::Handover) => {
+                self.become_leader(self.now.since(candidate.began));
+            }
             (VoteResult::Lost, _) => self.become_follower(None, RoleReason::Lost),
         }
     }

@@ -80,6 +80,10 @@ pub enum CoreEvent {
     /// Whether the cluster was [re-created without this node](crate::supersession). While it is, the node has no
     /// leader, reads and sends no message, and does not campaign, even as the only voter.
     Superseded(bool),
+    /// The caller lets the core's clock run slowly while the cluster is idle. It is now so far behind the real time.
+    Rested(Duration),
+    /// Whether the disk of this witness is full.
+    DiskFull(bool),
 }
 
 /// The same as [`CoreEvent`], for programs that know it by this name.
@@ -413,6 +417,8 @@ pub enum RoleReason {
     ElectionTimeout,
     /// A majority would vote for this node.
     PreElected,
+    /// A vote came after the time for its election had run out, so that election goes on.
+    LateVote,
     /// A majority voted for this node.
     Elected,
     /// A majority refused.

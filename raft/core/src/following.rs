@@ -128,7 +128,7 @@ impl Core {
 
     pub(crate) fn heartbeat_reply(&self, round: u64) -> Body {
         let (applied, placed) = (self.apply_queue.applied(), self.apply_queue.placed());
-        let sync_us = u32::try_from(self.journal.sync_time().as_micros()).unwrap_or(u32::MAX);
+        let sync_us = self.sync_us();
         Body::HeartbeatReply { round, applied, placed, sync_us }
     }
 

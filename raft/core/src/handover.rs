@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use crate::event::{Handover, HandoverReason, RoleReason, TransferFailure};
 use crate::ids::NodeId;
+use crate::journal::SYNC_TIME_MAX;
 use crate::machine::Core;
 use crate::message::Body;
 use crate::role::{RoleState, Transfer};
@@ -13,6 +14,10 @@ use crate::time::Time;
 /// A leader with a slow disk looks for a voter with a faster one at most once in this many election
 /// timeouts.
 const SLOW_DISK_PAUSE: u32 = 20;
+/// A disk hangs only if it takes so many times as long as for its last sync.
+const STALL_FACTOR: u32 = 3;
+/// The syncs of its target in a handover: one that is under way, the last entries, and its own vote.
+const TARGET_SYNCS: u32 = 3;
 
 impl Core {
     /// Hands over to `target`, or to the most up-to-date voter.
@@ -43,6 +48,10 @@ impl Core {
     fn hand_over(&mut self, to: NodeId, reason: HandoverReason) {
         let deadline = self.now.after(self.election_timeout());
         let RoleState::Leader(leader) = &mut self.role else { return };
+        // A leader that gave up before the target's request came would append again, and then
+        // refuse its vote.
+        let sync = leader.peer(to).map_or(Duration::ZERO, |peer| peer.sync_time.min(SYNC_TIME_MAX));
+        let deadline = deadline.after(sync * TARGET_SYNCS);
         leader.transfer = Some(Transfer { to, deadline, is_requested: false });
         self.out.handover = Some(Handover { to, reason });
         self.continue_transfer();
@@ -71,7 +80,13 @@ impl Core {
 
     /// Whether this node's disk hangs, so that it must not lead.
     pub(crate) fn is_disk_stalled(&self) -> bool {
-        self.stalled_for() >= self.config.disk_stall_timeout / 2
+        self.stalled_for() >= self.stall_timeout() / 2
+    }
+
+    /// How long this node's disk may make no progress. A disk that is always slow does not hang. If it counted as that,
+    /// a cluster without a quicker one would lose each leader before its first commit.
+    fn stall_timeout(&self) -> Duration {
+        self.config.disk_stall_timeout.max(self.journal.last_sync.saturating_mul(STALL_FACTOR))
     }
 
     /// Whether this node's syncs are so slow that another node should lead.
@@ -91,7 +106,7 @@ impl Core {
         if self.is_only_voter() {
             return false;
         }
-        if self.stalled_for() >= self.config.disk_stall_timeout {
+        if self.stalled_for() >= self.stall_timeout() {
             self.become_follower(None, RoleReason::DiskStalled);
             return true;
         }

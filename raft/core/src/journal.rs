@@ -9,7 +9,7 @@ use crate::message::Message;
 use crate::time::Time;
 
 /// The most that one sync counts, so that a disk that hung once is not slow for long.
-const SYNC_TIME_MAX: Duration = Duration::from_secs(1);
+pub(crate) const SYNC_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Tracks log operations by their tags. Index and term cannot replace the tag: the same entry may
 /// have been overwritten twice in between.
@@ -32,6 +32,8 @@ pub(crate) struct Journal {
     pub(crate) sample: Option<(IoSeq, Time)>,
     /// The moving average of the sync time.
     pub(crate) sync_time: Duration,
+    /// The time that the last sync took, however long.
+    pub(crate) last_sync: Duration,
 }
 
 impl Journal {
@@ -95,6 +97,9 @@ impl Journal {
     /// Marks operations up to `io` as durable and releases the messages that waited for them.
     pub(crate) fn on_durable(&mut self, out: &mut Output, io: IoSeq, now: Time) {
         assert!(io <= self.issued, "the disk acknowledges only what it was given");
+        if let Some(since) = self.waits_since.filter(|_| io > self.durable) {
+            self.last_sync = now.since(since);
+        }
         self.durable = self.durable.max(io);
         self.waits_since = (self.durable < self.issued).then_some(now);
         if let Some((_, began)) = self.sample.filter(|(tag, _)| *tag <= self.durable) {

@@ -16,14 +16,21 @@ use crate::progress::{Flow, Peer};
 use crate::role::{Leader, RoleState};
 use crate::witness::WitnessFeed;
 
+/// The most election timeouts that a new leader adds to the time for the first answers.
+const FIRST_ANSWERS_MAX: u32 = 16;
+
 impl Core {
-    pub(crate) fn become_leader(&mut self) {
+    /// Begins to lead, after an election that took this time.
+    pub(crate) fn become_leader(&mut self, election: Duration) {
         self.leave_role();
+        let timeout = self.election_timeout();
+        let answers_due = self.now.after(timeout + election.min(timeout * FIRST_ANSWERS_MAX));
         let start = self.log.last().index.next();
         self.role = RoleState::Leader(Leader {
             peers: Vec::new(),
             start,
             heartbeat_due: self.now.after(self.config.heartbeat_interval),
+            answers_due,
             round: 0,
             waiting_reads: Vec::new(),
             confirming_reads: Vec::new(),
@@ -129,7 +136,7 @@ impl Core {
                 .peer(id)
                 .map_or(id == self.config.id, |peer| self.now < peer.heard.after(timeout))
         };
-        if !self.log.members().has_majority(heard) {
+        if !self.log.members().has_majority(heard) && self.now >= leader.answers_due {
             return self.become_follower(None, RoleReason::QuorumLost);
         }
         self.expire_transfer();
@@ -140,6 +147,7 @@ impl Core {
         if let RoleState::Leader(leader) = &mut self.role {
             leader.heartbeat_due = due;
         }
+        self.begin_timed_round();
         self.broadcast_heartbeat();
     }
 
@@ -259,6 +267,9 @@ impl Core {
                 peer.applied = applied;
                 peer.placed = placed;
                 peer.sync_time = Duration::from_micros(u64::from(sync_us));
+                if from.is_witness() {
+                    self.end_timed_round(round);
+                }
                 self.release_reads();
                 self.on_heartbeat_reply(from);
             }

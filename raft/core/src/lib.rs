@@ -36,11 +36,13 @@
 extern crate alloc;
 
 mod apply_queue;
+mod backoff;
 mod bytes;
 mod change;
 mod digest;
 mod election;
 pub mod event;
+mod fitness;
 mod following;
 mod handover;
 pub mod ids;
@@ -65,6 +67,7 @@ mod witness;
 
 pub use change::Changed;
 pub use event::{CoreEvent, Event, Output};
+pub use fitness::{Delays, Unfitness};
 pub use machine::{Config, Core, PeerStatus, PreVote};
 pub use quorum::VoteResult;
 /// The same as [`VoteResult`], for programs that know it by this name.

@@ -6,7 +6,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::apply_queue::ApplyQueue;
+use crate::backoff::Backoff;
 use crate::event::{CoreEvent, Fatal, LogOp, Output, RoleChange, RoleName, RoleReason};
+use crate::fitness::DiskProof;
 use crate::ids::{Index, IoSeq, LogPosition, NodeId, Term};
 use crate::journal::Journal;
 use crate::limits::ByteLimits;
@@ -32,7 +34,7 @@ pub struct Config {
     /// The interval between a leader's heartbeats. Well below T.
     pub heartbeat_interval: Duration,
     /// How long a leader's disk may hang. The leader hands over after half of this, and steps down
-    /// after all of it, unless it is the only voter.
+    /// after all of it, unless it is the only voter. A disk that is slow anyway gets longer.
     pub disk_stall_timeout: Duration,
     /// Whether to hold a pre-vote before an election.
     pub pre_vote: PreVote,
@@ -73,9 +75,16 @@ pub enum PreVote {
 pub struct Core {
     pub(crate) config: Config,
     pub(crate) now: Time,
+    /// See [`CoreEvent::Rested`].
+    pub(crate) rested: Duration,
     pub(crate) random: Random,
     /// The measured time that a majority takes to answer.
     pub(crate) round_trip: Duration,
+    pub(crate) backoff: Backoff,
+    /// When the witness refused this node its vote, if that was its last answer.
+    pub(crate) witness_refused: Option<Time>,
+    /// Used only on a witness.
+    pub(crate) proof: DiskProof,
     pub(crate) hard_state: HardState,
     pub(crate) log: LogView,
     pub(crate) journal: Journal,
@@ -133,8 +142,12 @@ impl Core {
         let mut core = Self {
             config,
             now,
+            rested: Duration::ZERO,
             random: Random::new(config.seed),
             round_trip: Duration::ZERO,
+            backoff: Backoff::default(),
+            witness_refused: None,
+            proof: DiskProof::new(now),
             hard_state,
             journal: Journal::restored(last),
             commit: log.base().index.max(applied.min(last)),
@@ -164,6 +177,8 @@ impl Core {
         self.now = self.now.max(now);
         core::mem::swap(&mut self.out, output);
         self.dispatch(event);
+        self.end_backoff();
+        self.prove_disk();
         self.feed_witness();
         self.emit_committed();
         if core::mem::take(&mut self.members_changed) {
@@ -329,7 +344,11 @@ impl Core {
             CoreEvent::Propose(proposal) => self.on_own_proposal(proposal),
             CoreEvent::ReadIndex(id) => self.on_own_read(id),
             CoreEvent::Durable(io) => {
+                let was_storing_vote = self.is_storing_vote();
                 self.journal.on_durable(&mut self.out, io, self.now);
+                if was_storing_vote && !self.is_storing_vote() {
+                    self.on_vote_stored();
+                }
                 self.on_durable();
             }
             CoreEvent::Applied { applied, placed } => self.apply_queue.on_applied(applied, placed),
@@ -347,6 +366,8 @@ impl Core {
                     self.become_follower(None, RoleReason::Superseded);
                 }
             }
+            CoreEvent::Rested(time) => self.rested = time,
+            CoreEvent::DiskFull(is_full) => self.proof.is_full = is_full,
         }
     }
 
@@ -388,6 +409,7 @@ impl Core {
         if from.is_witness() && !body.is_answer() {
             return;
         }
+        self.backoff.on_message(term, &body, self.now);
         // Not bound to a term: a proposal may be late, and a read is confirmed separately.
         match body {
             Body::Propose(proposal) => return self.on_forwarded_proposal(from, proposal),
@@ -465,6 +487,11 @@ impl Core {
         self.send(from, answer);
     }
 
+    /// The time on a clock that never rests.
+    pub(crate) fn real_now(&self) -> Time {
+        self.now.after(self.rested)
+    }
+
     pub(crate) fn envelope(&self) -> Envelope {
         Envelope { from: self.config.id, term: self.hard_state.term }
     }
@@ -522,10 +549,14 @@ impl Core {
     fn on_compact(&mut self, through: Index) {
         let through = through.min(self.apply_queue.applied()).min(self.commit);
         let durable = through <= self.journal.durable_index();
-        let Some(term) = self.log.term_at(through) else { return };
-        if through <= self.log.base().index || !durable {
-            return;
+        if through > self.log.base().index && durable {
+            self.compact(through);
         }
+    }
+
+    /// Drops the entries up to `through`, which are applied and durable. Writes a record even if there are none.
+    pub(crate) fn compact(&mut self, through: Index) {
+        let Some(term) = self.log.term_at(through) else { return };
         self.log.compact(through);
         let members = self.log.members_at(through).clone();
         let through = LogPosition { index: through, term };

@@ -89,7 +89,8 @@ pub enum Body {
         applied: Index,
         /// The highest index whose changes are in the sender's folder.
         placed: Index,
-        /// The duration of the sender's disk syncs, in microseconds; 0 before the first one.
+        /// The duration of the sender's disk syncs, in microseconds; 0 if that is not known. A witness
+        /// whose disk is full sends the largest number.
         sync_us: u32,
     },
     /// The leader's log no longer has the receiver's next entries: the receiver must fetch a whole

@@ -1,5 +1,6 @@
 //! The roles of a node, each with its own state.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::event::ChangeId;
@@ -11,6 +12,7 @@ use crate::time::Time;
 use crate::witness::WitnessFeed;
 
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a node has one, and a leader uses it in each step")]
 pub(crate) enum RoleState {
     /// A voter or a learner, according to the members in force.
     Follower(Follower),
@@ -43,7 +45,11 @@ pub(crate) struct Candidate {
     pub(crate) votes: Vec<(NodeId, VoteAnswer)>,
     /// This node's own vote counts once this is durable.
     pub(crate) own_vote: IoSeq,
+    pub(crate) began: Time,
     pub(crate) deadline: Time,
+    /// During a pre-vote: this node's election of the present term, whose time has run out. A pre-vote changes no term
+    /// and no vote, so that election can still be won.
+    pub(crate) overdue: Option<Box<Self>>,
 }
 
 #[derive(Clone, Debug)]
@@ -53,6 +59,8 @@ pub(crate) struct Leader {
     /// This term's no-op. Until it is committed there are no reads and no changes of the members.
     pub(crate) start: Index,
     pub(crate) heartbeat_due: Time,
+    /// Before this it does not step down for lack of answers: the first ones may take as long as its votes did.
+    pub(crate) answers_due: Time,
     /// The current heartbeat round.
     pub(crate) round: u64,
     /// Reads that wait for the next heartbeat round to confirm them.

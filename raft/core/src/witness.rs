@@ -14,6 +14,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use crate::fitness::LinkTimer;
 use crate::ids::{Index, NodeId};
 use crate::log::{Content, Entry, Proposal};
 use crate::machine::Core;
@@ -43,6 +44,8 @@ pub enum Redundancy {
     ServerBehind(NodeId),
     /// The witness is away, does not vote yet, or has not stored the present members.
     WitnessBehind,
+    /// A takeover with the witness would not be in time: see [`Core::witness_unfitness`].
+    WitnessUnfit,
 }
 
 /// What a leader knows of its witness. It stays at its default in a cluster without one.
@@ -59,6 +62,7 @@ pub(crate) struct WitnessFeed {
     pub(crate) settled: Index,
     /// The servers without which this leader goes on. Contents need not reach them before they are proposed.
     pub(crate) left_out: Vec<NodeId>,
+    pub(crate) link: LinkTimer,
 }
 
 /// Whether a leader can count on a server.
@@ -190,7 +194,11 @@ impl Core {
             && !self.is_changing_members()
             && self.is_reachable(witness)
             && leader.peer(witness).is_some_and(|peer| peer.matched >= settled);
-        Some(if is_ready { Redundancy::Full } else { Redundancy::WitnessBehind })
+        Some(match self.witness_unfitness() {
+            _ if !is_ready => Redundancy::WitnessBehind,
+            Some(_) => Redundancy::WitnessUnfit,
+            None => Redundancy::Full,
+        })
     }
 
     /// The servers without which this leader goes on, since its witness stands in. Empty on any other node.

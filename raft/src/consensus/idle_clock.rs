@@ -20,6 +20,7 @@ const SLOWDOWN: u32 = 20;
 /// The time of one node's core.
 #[derive(Debug)]
 pub(super) struct IdleClock {
+    origin: Instant,
     /// The real time and the core's when the speed last changed.
     anchor: (Instant, Time),
     slowdown: u32,
@@ -32,13 +33,24 @@ pub(super) struct IdleClock {
 impl IdleClock {
     pub(super) fn new(origin: Instant) -> Self {
         let (anchor, idle_peers) = ((origin, Time::default()), BTreeSet::new());
-        Self { anchor, slowdown: 1, last_work: origin, is_idle: false, idle_peers }
+        Self { origin, anchor, slowdown: 1, last_work: origin, is_idle: false, idle_peers }
     }
 
     /// The core's time.
     pub(super) fn at(&self, now: Instant) -> Time {
         let (real, core) = self.anchor;
         core.after(now.saturating_duration_since(real) / self.slowdown)
+    }
+
+    /// Whether the core's time falls behind the real one.
+    pub(super) fn is_slow(&self) -> bool {
+        self.slowdown > 1
+    }
+
+    /// How far it has fallen behind.
+    pub(super) fn rested(&self, now: Instant) -> Duration {
+        let passed = self.at(now).since(Time::default());
+        now.saturating_duration_since(self.origin).saturating_sub(passed)
     }
 
     /// The real time until a deadline of the core.
@@ -122,6 +134,7 @@ mod tests {
                     let passed = if STEP * step < IDLE_AFTER { STEP } else { STEP / SLOWDOWN };
                     for clock in &clocks {
                         prop_assert_eq!(clock.at(now + STEP), before.after(passed));
+                        prop_assert_eq!(clock.rested(now + STEP) + passed, clock.rested(now) + STEP);
                         prop_assert_eq!(clock.until(before.after(passed), now), STEP);
                     }
                     now += STEP;

@@ -8,11 +8,14 @@ use pickbox_support::clock;
 use super::Consensus;
 use super::membership_requests::ForwardedRequest;
 
-/// Whether an event is more than the heartbeat of an idle cluster.
+/// Whether an event is more than the heartbeat of an idle cluster. The end of a sync is not: it follows from other work,
+/// or is the witness's proof of its disk.
 pub(super) fn is_work(event: &Event) -> bool {
     !matches!(
         event,
         Event::Tick
+            | Event::Rested(_)
+            | Event::Durable(_)
             | Event::Message(Message {
                 body: Body::Heartbeat { .. } | Body::HeartbeatReply { .. },
                 ..
@@ -21,6 +24,13 @@ pub(super) fn is_work(event: &Event) -> bool {
 }
 
 impl Consensus {
+    /// At the beginning of a turn, tells the core how far its clock has fallen behind. It times a witness in real time.
+    pub(super) fn tell_rest(&mut self) {
+        if self.clock.is_slow() && self.core.members().witness().is_some() {
+            self.step(Event::Rested(self.clock.rested(clock::now())));
+        }
+    }
+
     /// Sets the speed of the clock at the end of a turn.
     pub(super) fn follow_idleness(&mut self) {
         let (now, me) = (clock::now(), self.core.id());

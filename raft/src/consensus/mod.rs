@@ -238,6 +238,7 @@ impl Consensus {
         self.transport.waker().may_sleep();
         let timeout = self.timeout();
         self.transport.turn(timeout, &mut self.incoming).map_err(Stop::Poll)?;
+        self.tell_rest();
         // Reports did not wake this thread, and the answer to a heartbeat must have them.
         self.handle_commands();
         self.epochs.see(self.transport.heard());
@@ -496,6 +497,7 @@ impl Consensus {
             Command::RequireProtocol(oldest) => {
                 self.transport.require(oldest, &mut self.incoming);
             }
+            Command::DiskFull(is_full) => self.step(CoreEvent::DiskFull(is_full)),
             Command::Status(reply) => drop(reply.try_send(self.status())),
             Command::Erase { through, reply } => self.log.order(Job::Erase { through, reply }),
             Command::Pulse(reply) => self.log.order(Job::Pulse(reply)),
@@ -706,6 +708,8 @@ impl Consensus {
             members: members.collect(),
             changing: self.core.is_changing_members(),
             redundancy: self.core.redundancy(),
+            witness_unfitness: self.core.witness_unfitness(),
+            is_refused_by_witness: self.core.is_refused_by_witness(),
             tokens: self.core.members().tokens.clone(),
             alarms: self.alarms(),
             is_log_full: self.metrics.is_log_full,

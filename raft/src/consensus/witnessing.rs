@@ -1,17 +1,18 @@
 //! What the consensus thread does for [a witness](crate::witness), on the servers and on the witness itself.
 
 use std::collections::VecDeque;
+use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
 
-use pickbox_raft_core::CoreEvent;
 use pickbox_raft_core::event::{Change, RoleName};
 use pickbox_raft_core::ids::{Incarnation, Index, LogPosition, NodeId, Serial, Term};
 use pickbox_raft_core::log::{Payload, Proposal};
 use pickbox_raft_core::members::Members;
+use pickbox_raft_core::{CoreEvent, Unfitness};
 
-use super::Consensus;
 use super::membership_requests::{ForwardedRequest, RequestedAction};
-use crate::api::Delivery;
+use super::{Consensus, apply_channel};
+use crate::api::{Delivery, RoleChange};
 use crate::log_writer::Job;
 use crate::net::hello::JoinReply;
 use crate::net::transport::ConnectionId;
@@ -29,6 +30,8 @@ pub(super) struct Witnessing {
     left_out: Vec<NodeId>,
     /// On a witness: the connections that wait until its disk has their dismissal, oldest first.
     dismissals: VecDeque<ConnectionId>,
+    /// On a witness: what was wrong with its disk at the last report.
+    unfitness: Option<Discriminant<Unfitness>>,
 }
 
 impl Consensus {
@@ -41,6 +44,7 @@ impl Consensus {
         }
         if self.core.id().is_witness() {
             self.apply_blank_entries();
+            self.report_fitness();
         } else if self.core.role() == RoleName::Leader {
             self.open_witness_run();
         }
@@ -75,10 +79,23 @@ impl Consensus {
         if self.applied < self.delivered {
             self.applied = self.delivered;
             self.placed = self.delivered;
+            // If the disk fills up, they make room.
+            self.released = self.delivered;
             self.step(CoreEvent::Applied { applied: self.applied, placed: self.placed });
         }
         if self.core.base().index.distance_to(self.applied) >= KEPT_ENTRIES_MAX {
             self.step(CoreEvent::Compact { through: self.applied });
+        }
+    }
+
+    /// Repeats the role when the disk of this witness has become fit or unfit. Its process then reads the status, which
+    /// it cannot do at intervals without keeping the cluster from resting.
+    fn report_fitness(&mut self) {
+        let unfitness = self.core.witness_unfitness().as_ref().map(discriminant);
+        if std::mem::replace(&mut self.witnessing.unfitness, unfitness) != unfitness {
+            let role = apply_channel::role(self.core.role());
+            let change = RoleChange { role, term: self.core.term(), leader: self.core.leader() };
+            self.apply_channel.push(Delivery::Role(change));
         }
     }
 

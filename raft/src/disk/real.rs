@@ -78,6 +78,13 @@ impl RealDisk {
         &self.root.0
     }
 
+    /// The bytes that its file system has free for ordinary users; `None` if it does not say.
+    #[must_use]
+    pub fn free_bytes(&self) -> Option<u64> {
+        let found = fs::fstatvfs(self.root()).ok().filter(|it| it.f_blocks > 0)?;
+        Some(found.f_bavail.saturating_mul(found.f_frsize))
+    }
+
     /// Whether it still holds that no other user can access a file in the directory, as [`Self::open`] has checked.
     #[must_use]
     pub fn has_private_entries(&self) -> bool {

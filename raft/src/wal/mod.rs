@@ -537,7 +537,8 @@ impl<D: Disk> Wal<D> {
     /// The first segment needed after a compaction: the newest one at whose beginning the log ended
     /// at or before this position.
     fn first_needed_after(&self, position: LogPosition) -> u32 {
-        if !self.state.has(position) {
+        // The base counts too: a log that gets no entries, like that of an idle witness, still fills segments.
+        if !self.state.has(position) && position != self.state.base() {
             return self.keep_from;
         }
         let candidates = self.segments.range(self.keep_from..).rev();

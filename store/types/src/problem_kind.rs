@@ -42,6 +42,8 @@ problem_kinds! {
     Rejoining = "rejoining",
     /// The node does not have the state of the cluster yet, so it cannot tell what its host lacks.
     Joining = "joining",
+    /// The witness would not vote in time: its disk is slow, hangs or is full, or its link is slow.
+    WitnessUnfit = "witness-unfit",
     /// The folder was removed, moved or unmounted.
     FolderMissing = "folder-missing",
     /// The state directory was moved, or other users can access it or the data of a service.

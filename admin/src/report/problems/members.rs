@@ -50,7 +50,13 @@ fn is_stall(alarm: &Alarm) -> bool {
 }
 
 fn explains_stall(kind: ProblemKind) -> bool {
-    matches!(kind, ProblemKind::Unreachable | ProblemKind::DiskFull | ProblemKind::OldVersion)
+    matches!(
+        kind,
+        ProblemKind::Unreachable
+            | ProblemKind::DiskFull
+            | ProblemKind::OldVersion
+            | ProblemKind::WitnessUnfit
+    )
 }
 
 fn no_quorum(report: &StatusReport) -> Option<Problem> {

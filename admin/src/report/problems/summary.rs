@@ -28,6 +28,7 @@ fn wording(kind: Kind) -> (&'static str, &'static str, Remedy) {
         Kind::Cloned => ("A clone of it is running", "Stop the clone's daemon", Manual),
         Kind::Rejoining => ("Came back without its state", "Let it catch up, and check that it votes again", Here("pickbox member list")),
         Kind::Joining => ("Still loading the state of the cluster", "Let it catch up", Manual),
+        Kind::WitnessUnfit => ("The witness would not vote in time", "Check its disk and its link, and stop no other host", Manual),
         Kind::FolderMissing => ("Its folder is missing", "Mount the folder or move it back", Manual),
         Kind::StateAtRisk => ("Its state directory or the data of a service is at risk", "See why on {host}", There("pickbox status")),
         Kind::ExistingFiles => ("Its folder had other files when it joined or returned", "Merge or discard those files", Manual),
@@ -102,7 +103,10 @@ impl StatusReport {
                 Manual,
             ),
             // It has no daemon, on which the usual commands could run.
-            _ if !problem.is_mirror && self.is_witness(&problem.node_id) => {
+            _ if !problem.is_mirror
+                && problem.kind != Kind::WitnessUnfit
+                && self.is_witness(&problem.node_id) =>
+            {
                 ("The witness does not work", "Check it on {host}, and stop no other host", Manual)
             }
             _ if problem.kind == Kind::LongAcl && problem.directory.is_some() => (

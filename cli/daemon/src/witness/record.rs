@@ -47,7 +47,7 @@ impl Record {
 }
 
 /// Replaces a file durably. After a crash it has the old bytes or the new ones.
-pub(super) fn replace<D: Disk>(disk: &D, path: &str, bytes: &[u8]) -> DiskResult<()> {
+fn replace<D: Disk>(disk: &D, path: &str, bytes: &[u8]) -> DiskResult<()> {
     let unfinished = format!("{path}.tmp");
     remove(disk, &unfinished)?;
     let file = disk.create(&unfinished)?;

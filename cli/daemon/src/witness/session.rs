@@ -8,7 +8,7 @@ use pickbox_base::threads::{Ended, ThreadGroup};
 use pickbox_raft::api::{Command, Delivery};
 use pickbox_raft::disk::RealDisk;
 use pickbox_raft::identity::Identity;
-use pickbox_raft::witness::is_dismissed;
+use pickbox_raft::witness::{is_disk_full, is_dismissed};
 use pickbox_raft::{Handle, Parts, Stop};
 
 use super::Witness;
@@ -18,7 +18,7 @@ use crate::status_report::tell;
 
 /// The time between two looks at a standing that is about to change.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// The time between two checks that the state directory still has its files.
+/// The time between two checks that the state directory still has its files, and room.
 const GUARD_EVERY: Duration = Duration::from_secs(10);
 
 /// Why a log has ended without a failure.
@@ -96,9 +96,15 @@ fn wait(log: &Log<'_>, witness: &mut Witness<'_>, has_new_token: bool) -> Result
     let pulses = witness.board.notifier.look_every().map_or_else(never, tick);
     let (pulse, answers) = bounded(1);
     let mut standing = Standing::NoLeader;
+    let mut was_full = false;
     loop {
+        // Only a change is sent, since each command wakes the cluster.
+        let is_full = is_disk_full(&witness.disk);
+        if is_full != was_full && log.handle.try_send(Command::DiskFull(is_full)) {
+            was_full = is_full;
+        }
         // Each question to the log keeps the whole cluster from resting. A vote ends with a change of the role.
-        let due = if matches!(standing, Standing::Votes(_)) { &no_looks } else { &looks };
+        let due = if matches!(standing, Standing::Votes { .. }) { &no_looks } else { &looks };
         let must_look = select! {
             recv(witness.stops) -> _ => return Ok(Ending::Asked),
             recv(log.endings) -> ended => return Err(failure(ended?)),

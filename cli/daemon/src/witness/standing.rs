@@ -1,12 +1,15 @@
 //! How a witness stands in its cluster, and the line that says so to the service manager and in a file.
 
+use std::io::IoSlice;
+
 use pickbox_admin::advice::Adviser;
 use pickbox_base::notify::Notifier;
 use pickbox_raft::api::Status;
-use pickbox_raft::disk::RealDisk;
+use pickbox_raft::disk::{Disk, DiskFile, DiskResult, RealDisk};
+use pickbox_raft_core::Unfitness;
 use pickbox_raft_core::ids::ClusterId;
 
-use super::record;
+use crate::readmission::remove;
 
 /// The file in the state directory with one line on how the witness stands.
 pub const STATUS_FILE: &str = "status";
@@ -20,8 +23,8 @@ pub(super) enum Standing {
     Refused(String),
     /// It follows a leader, but does not vote yet.
     CatchingUp,
-    /// It votes, and follows the leader with this name.
-    Votes(String),
+    /// It votes, and follows the leader with this name. Its disk may still be unfit.
+    Votes { leader: String, unfitness: Option<Unfitness> },
     /// It hears no leader.
     NoLeader,
     /// It needs a new token, for this reason.
@@ -42,7 +45,9 @@ impl Standing {
             _ if status.is_excluded => {
                 out("it was removed, or the cluster was re-created without it")
             }
-            Some(Some(leader)) if is_voter && !status.changing => Self::Votes(leader.name.clone()),
+            Some(Some(leader)) if is_voter && !status.changing => {
+                Self::Votes { leader: leader.name.clone(), unfitness: status.witness_unfitness }
+            }
             Some(_) => Self::CatchingUp,
             None => Self::NoLeader,
         }
@@ -54,7 +59,20 @@ impl Standing {
             Self::Joining(address) => format!("waiting for {address} to let it join"),
             Self::Refused(why) => format!("cannot join: {why}"),
             Self::CatchingUp => format!("catching up with cluster {cluster}"),
-            Self::Votes(leader) => format!("votes for cluster {cluster}; the leader is {leader}"),
+            Self::Votes { leader, unfitness } => {
+                // `pickbox doctor` looks for the first words.
+                let trouble = match unfitness {
+                    None => "",
+                    Some(Unfitness::DiskFull) => {
+                        ". But its disk is full, so it may stop voting. Free some space"
+                    }
+                    Some(Unfitness::Slow(_)) => {
+                        ". But its disk is too slow for a takeover. Stop other programs that write to that disk, or \
+                         replace it"
+                    }
+                };
+                format!("votes for cluster {cluster}; the leader is {leader}{trouble}")
+            }
             Self::NoLeader => format!(
                 "no leader in cluster {cluster}; if this lasts, run `pickbox status` on a host of the cluster"
             ),
@@ -107,13 +125,20 @@ impl Board {
             let level = if is_bad { log::Level::Error } else { log::Level::Info };
             log::log!(level, "event=witness_status text=\"{line}\"");
             self.notifier.status(&line);
-            if let Err(error) =
-                record::replace(&self.disk, STATUS_FILE, format!("{line}\n").as_bytes())
-            {
+            if let Err(error) = self.write(&line) {
                 log::warn!("event=status_not_written error=\"{error}\"");
             }
             self.shown.clone_from(&line);
         }
         line
+    }
+
+    /// Replaces the file. It is not synced: a crash outdates it anyway, and on a slow disk the syncs would delay the start.
+    fn write(&self, line: &str) -> DiskResult<()> {
+        let unfinished = format!("{STATUS_FILE}.tmp");
+        remove(&self.disk, &unfinished)?;
+        let bytes = format!("{line}\n").into_bytes();
+        self.disk.create(&unfinished)?.write_at(&[IoSlice::new(&bytes)], 0)?;
+        self.disk.rename(&unfinished, STATUS_FILE)
     }
 }

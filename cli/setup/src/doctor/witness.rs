@@ -1,6 +1,7 @@
 //! Checks the witnesses of this host, and the witness of a cluster from a server.
 
 use pickbox_admin::StatusReport;
+use pickbox_admin::problems::ProblemKind;
 use pickbox_admin::status::MemberRole;
 
 use super::Check;
@@ -25,6 +26,11 @@ fn judge(witness: &InstalledWitness, state: &WitnessState) -> Check {
     let text = format!("{} at {}: {}", witness.unit(), witness.address(), state.text);
     let setup = witness.setup_command();
     match state.condition {
+        Condition::Votes if state.has_bad_disk() => Check::finding(
+            WHAT,
+            text,
+            format!("df -h {}    # shows which disk it is", witness.state_dir().display()),
+        ),
         Condition::Votes if state.is_enabled => Check::ok(WHAT, text),
         Condition::Votes => {
             Check::finding(WHAT, format!("{text}. It does not start at boot"), setup)
@@ -49,17 +55,24 @@ fn judge(witness: &InstalledWitness, state: &WitnessState) -> Check {
     }
 }
 
-/// Whether this server reaches the witness of its cluster, if that has one.
+/// Whether this server reaches the witness of its cluster, if that has one, and whether the witness works.
 pub(super) fn of_cluster(report: &StatusReport) -> Option<Check> {
     let witness = report.witness().filter(|_| !report.is_excluded())?;
     let (name, address) = (&witness.node_id, &witness.address);
     let fix = format!("systemctl status 'pickbox-witness@*'    # run this on {name}");
+    let problem = report.reasons.iter().find(|it| !it.is_mirror && it.node_id == *name);
     Some(if !witness.connected {
         let text = format!(
             "{name} cannot be reached at {address}. It must run, and its firewall must let both servers connect to \
              that port"
         );
         Check::finding(WHAT, text, fix)
+    } else if let Some(problem) = problem.filter(|it| it.kind != ProblemKind::Joining) {
+        Check::finding(
+            WHAT,
+            format!("{name} is reached at {address}, but has a problem: {}", problem.text),
+            fix,
+        )
     } else if witness.role == MemberRole::Voter {
         Check::ok(WHAT, format!("{name} is reached at {address}, and votes"))
     } else {

@@ -17,6 +17,8 @@ const VOTES: &str = "votes for";
 const CATCHING_UP: &str = "catching up";
 const NO_LEADER: &str = "no leader";
 const OUT: [&str; 2] = ["is out", "cannot join"];
+/// The words with which the line of a witness that votes goes on if its disk is slow or full.
+const BAD_DISK: &str = ". But its disk is ";
 
 /// Whether a witness votes, or why not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -106,6 +108,11 @@ impl WitnessState {
             _ => (Condition::Stopped, "stopped"),
         };
         Self { condition, text: text.to_owned(), is_enabled }
+    }
+
+    /// Whether it says that its disk is too slow or full.
+    pub(crate) fn has_bad_disk(&self) -> bool {
+        self.text.contains(BAD_DISK)
     }
 
     /// What the admin can do about it, as sentences.

@@ -200,6 +200,14 @@ fn only_a_running_process_that_says_so_votes() {
 }
 
 #[test]
+fn a_witness_with_a_bad_disk_still_votes() {
+    let state = |line: &str| WitnessState::of(&UnitProperties(line.to_owned()), false);
+    let bad = state(&VOTING.replace("web1", "web1. But its disk is full"));
+    assert!(bad.condition == Condition::Votes && bad.has_bad_disk());
+    assert!(!state(VOTING).has_bad_disk());
+}
+
+#[test]
 fn the_status_has_each_witness_and_misses_none_that_was_undone() {
     let machine = Machine::new();
     let status = || machine.with_host(|host| HostWitnesses::of_host(host).unwrap());

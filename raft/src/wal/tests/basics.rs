@@ -102,6 +102,25 @@ fn compaction_drops_whole_segments_and_uses_them_again() {
     assert_eq!(contents(&wal).len(), 3);
 }
 
+/// Source: an idle witness proves its disk by this record, for years.
+#[test]
+fn a_repeated_compaction_without_entries_drops_segments_too() {
+    let (disk, mut wal) = created();
+    wal.commit([reset(0, 0), hard_state(2), append(1, 1, 10), append(2, 2, 10)]).unwrap();
+    for (round, last) in [(1, 2), (2, 3)] {
+        for _ in 0..500 {
+            wal.commit([compact(last, 2)]).unwrap();
+            maintain_all(&mut wal);
+        }
+        assert!(wal.counters().rotations > 3 && segments(&disk).len() <= 2, "round {round}");
+        let (reopened, restored) = after_power_cut(&disk);
+        assert_eq!((restored.base(), restored.last()), (position(last, 2), position(last, 2)));
+        assert_eq!((restored.hard_state(), restored.members()), (vote(2), &members(1)));
+        wal = reopened;
+        wal.commit([append(last + 1, 2, 10)]).unwrap();
+    }
+}
+
 /// Source: a state installed from the leader replaces the log (Raft paper, 7).
 #[test]
 fn a_reset_empties_the_log_and_sets_its_beginning() {

@@ -1,6 +1,7 @@
 //! Two servers and a witness.
 
 mod admission;
+mod fitness;
 mod outages;
 mod recovery;
 
