@@ -140,6 +140,17 @@ mod tests {
         }
     }
 
+    /// The usual seeds are too few to be sure that they reach the judges of slow voters.
+    #[test]
+    fn takeovers_beside_slow_voters_are_tried() {
+        let mut tally = Tally::default();
+        let is_complete = (1..=200).flat_map(|seed| [seed, WITNESS_SEEDS + seed]).any(|seed| {
+            tally.add(&check(seed, 100).tally);
+            Deed::SLOW.iter().all(|deed| tally.of(*deed) > 0)
+        });
+        assert!(is_complete, "{tally}");
+    }
+
     /// Tells one seed, every step of it.
     fn tell(seed: u64) {
         match run(Options { seed, steps: steps(), story: Story::All }) {

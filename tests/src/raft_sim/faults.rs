@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use pickbox_raft_core::ids::NodeId;
+
 use super::random::Random;
 
 /// One kind of mishap, or of what people do on any day.
@@ -107,6 +109,14 @@ pub enum Deed {
     Admit,
     /// A witness that lost what it had joins again.
     Readmit,
+    /// A disk takes long for every sync, as long as the faults last.
+    SlowVoter,
+    /// The leader goes away while such disks stay slow.
+    SlowTakeover,
+    /// The same, after the leader has reported redundancy.
+    TimelyTakeover,
+    /// The same, after the leader has reported that a takeover would not be in time.
+    UnfitTakeover,
 }
 
 impl Deed {
@@ -167,6 +177,10 @@ impl Deed {
         Self::Readmit,
     ];
 
+    /// All that only a world with [slow voters](Faults::with_slow_voters) has.
+    pub const SLOW: [Self; 4] =
+        [Self::SlowVoter, Self::SlowTakeover, Self::TimelyTakeover, Self::UnfitTakeover];
+
     /// What the evil hand does by itself. The rest happens to messages, comes with a death, or is
     /// what people do.
     const EVIL: [Self; 19] = [
@@ -224,7 +238,8 @@ impl Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rare = Deed::BESIDE_WITNESS.into_iter().filter(|deed| self.of(*deed) > 0);
+        let rare =
+            Deed::BESIDE_WITNESS.into_iter().chain(Deed::SLOW).filter(|deed| self.of(*deed) > 0);
         let deeds = Deed::ALL.into_iter().chain(rare);
         let parts: Vec<String> = deeds.map(|deed| format!("{deed:?} {}", self.of(deed))).collect();
         f.write_str(&parts.join(", "))
@@ -250,6 +265,8 @@ pub(crate) struct Faults {
     pub(crate) jitter_us: u64,
     /// How long a sync takes, at most.
     pub(crate) sync_us: u64,
+    /// What each sync of a node takes on top of that, by the node's number.
+    slow_disks_us: [u64; 5],
     /// Time between two deeds of the evil hand, about.
     pub(crate) evil_us: u64,
     /// Time between two things that people do, at most.
@@ -268,6 +285,7 @@ impl Faults {
             latency_us: 100,
             jitter_us: 200,
             sync_us: 500,
+            slow_disks_us: [0; 5],
             evil_us: 1_000_000,
             daily_us: 200_000,
         }
@@ -299,6 +317,7 @@ impl Faults {
             latency_us: random.pick(&[50, 500, 2_000]).unwrap_or(50),
             jitter_us: random.pick(&[100, 1_000, 5_000]).unwrap_or(100),
             sync_us: random.pick(&[200, 2_000, 20_000]).unwrap_or(200),
+            slow_disks_us: [0; 5],
             evil_us: random.pick(&[60_000, 300_000, 1_000_000]).unwrap_or(300_000),
             daily_us: random.pick(&[40_000, 200_000]).unwrap_or(200_000),
             on,
@@ -311,6 +330,28 @@ impl Faults {
             self.on.insert(Deed::BluntVote);
         }
         self
+    }
+
+    /// In some worlds, some disks are always slow. Not beside blunt votes: these begin a new term before a slow voter
+    /// has answered the last one.
+    pub(crate) fn with_slow_voters(mut self, random: &mut Random) -> Self {
+        if !self.allows(Deed::BluntVote) && random.per_mille(200) {
+            self.on.insert(Deed::SlowVoter);
+            let times_ms = [0, 0, 0, 0, 300, 700, 1_200, 2_000, 4_000];
+            self.slow_disks_us = [(); 5].map(|()| random.pick(&times_ms).unwrap_or(0) * 1_000);
+        }
+        self
+    }
+
+    /// Nothing goes wrong, but the disks that were always slow stay so. Messages keep their order, as in a connection.
+    pub(crate) fn only_slow_voters(&self) -> Self {
+        Self { slow_disks_us: self.slow_disks_us, jitter_us: 0, ..Self::none() }
+    }
+
+    /// What each sync of this node takes longer than usual.
+    pub(crate) fn slow_disk_us(&self, id: NodeId) -> u64 {
+        let number = usize::try_from(id.unmarked().get()).unwrap_or(0);
+        self.slow_disks_us.get(number % self.slow_disks_us.len()).copied().unwrap_or(0)
     }
 
     /// Half of the worlds with a witness have each of its own faults.
@@ -334,6 +375,6 @@ impl Faults {
 
 impl fmt::Display for Faults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", self.on)
+        write!(f, "{:?}, with disks slower by {:?} us", self.on, self.slow_disks_us)
     }
 }

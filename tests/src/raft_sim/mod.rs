@@ -14,7 +14,8 @@
 //! Then something new must be accepted within twenty election timeouts, and the cluster must come
 //! to rest with every change applied once everywhere.
 //!
-//! The seeds above [`WITNESS_SEEDS`] begin with two servers and a witness: see `witness`.
+//! The seeds above [`WITNESS_SEEDS`] begin with two servers and a witness: see `witness`. Some seeds of both kinds
+//! have voters whose disks are always slow: see `slow`.
 
 mod checker;
 mod clock;
@@ -26,6 +27,7 @@ mod node;
 mod people;
 mod random;
 mod shadow;
+mod slow;
 mod wishes;
 mod witness;
 mod world;

@@ -24,7 +24,7 @@ use super::shadow::{Change, Shadow, changes};
 const LAST_WORDS_US: u64 = 5_000_000;
 
 /// Small, so that all bounds are reached: the usual ones would need megabytes.
-const LIMITS: Limits = Limits {
+pub(crate) const LIMITS: Limits = Limits {
     message_bytes: 600,
     inflight_bytes: 2_000,
     recent_bytes: 3_000,
@@ -252,6 +252,7 @@ impl Node {
         now: u64,
         seed: u64,
         pre_vote: PreVote,
+        limits: Limits,
     ) -> Result<Started, String> {
         self.run += 1;
         let (wal, restored) = match Wal::restore(self.disk.clone(), options(seed)) {
@@ -266,7 +267,7 @@ impl Node {
             }
             Err(error) => return Err(damaged(&error)),
         };
-        let config = Config { limits: LIMITS, pre_vote, ..Config::new(self.id, seed) };
+        let config = Config { limits, pre_vote, ..Config::new(self.id, seed) };
         let machine = if self.id.is_witness() {
             Machine::blank(restored.base())
         } else {

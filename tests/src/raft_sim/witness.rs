@@ -37,6 +37,20 @@ pub(super) struct Trial {
     watched: Option<Watched>,
 }
 
+impl Trial {
+    /// One that lasts until its maker ends it.
+    pub(super) fn open_ended(deed: Deed, gone: Option<NodeId>) -> Self {
+        Self {
+            deed,
+            gone,
+            goal: Index::MAX,
+            deadline: u64::MAX,
+            faults: Faults::none(),
+            watched: None,
+        }
+    }
+}
+
 /// What a leader has let a witness have that it does not need.
 #[derive(Clone, Copy, Debug)]
 struct Watched {
@@ -51,13 +65,13 @@ fn rank(disk: &Shadow) -> (Option<Term>, Index) {
 }
 
 /// Whether the voters are two servers and a witness, and are not changing.
-fn is_trio(members: &Members) -> bool {
+pub(super) fn is_trio(members: &Members) -> bool {
     !members.is_joint() && members.voting_servers().count() == 2 && members.voters().count() == 3
 }
 
 impl World {
     /// The leader of the newest term that had one, if it still leads.
-    fn current_leader(&self) -> Option<&Core> {
+    pub(super) fn current_leader(&self) -> Option<&Core> {
         let core = &self.nodes.get(&self.checker.last_leader()?)?.up.as_ref()?.core;
         (core.leader() == Some(core.id())).then_some(core)
     }
@@ -127,7 +141,7 @@ impl World {
             Redundancy::ServerBehind(_) | Redundancy::LeaderCatchesUp => {
                 self.random.per_mille(5).then_some(Deed::LoneRestart)
             }
-            Redundancy::OneServer | Redundancy::WitnessBehind => None,
+            Redundancy::OneServer | Redundancy::WitnessBehind | Redundancy::WitnessUnfit => None,
         }
     }
 

@@ -7,6 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use pickbox_raft_core::event::RoleName;
 use pickbox_raft_core::ids::{Index, NodeId};
+use pickbox_raft_core::limits::Limits;
 use pickbox_raft_core::log::Content;
 use pickbox_raft_core::members::{Member, MemberRole, Members};
 use pickbox_raft_core::message::{Body, Message};
@@ -17,7 +18,7 @@ use super::checker::{Before, Checker};
 use super::faults::{Deed, Faults};
 use super::machine::fold;
 use super::network::Network;
-use super::node::{Health, Job, Node, Running, Started, Turn};
+use super::node::{Health, Job, LIMITS, Node, Running, Started, Turn};
 use super::random::Random;
 use super::wishes::{Wish, key_of};
 use super::witness::{Trial, WITNESS_NAME};
@@ -94,6 +95,7 @@ pub(crate) struct World {
     pub(super) quiet: bool,
     /// Some nodes vote without asking, as long as the world lasts.
     has_blunt_votes: bool,
+    limits: Limits,
     /// It begins with two servers and a witness, and people return to that.
     pub(super) has_witness: bool,
     pub(super) trial: Option<Trial>,
@@ -119,7 +121,10 @@ impl World {
             // By a chance of its own: worlds without it stay what they are.
             faults.with_blunt_votes(&mut Random::new(!options.seed))
         };
+        let faults = faults.with_slow_voters(&mut Random::new(options.seed.rotate_left(32)));
         let has_blunt_votes = faults.allows(Deed::BluntVote);
+        // With the small limits, a slow voter would need a sync for every few entries that it lacks.
+        let limits = if faults.allows(Deed::SlowVoter) { Limits::USUAL } else { LIMITS };
         let size = random.pick(&[1, 2, 3, 3, 3, 4, 5]).unwrap_or(3);
         let size = if has_witness { 3 } else { size };
         // A leader waits for a second before it leaves a server out, so the steps must last for several.
@@ -144,6 +149,7 @@ impl World {
             wish: None,
             quiet: false,
             has_blunt_votes,
+            limits,
             has_witness,
             trial: None,
             next_trial: 0,
@@ -185,6 +191,9 @@ impl World {
         self.plan(1_000, Plan::Daily);
         while self.report.steps < self.options.steps || self.trial.is_some() {
             self.step()?;
+        }
+        if self.faults.allows(Deed::SlowVoter) {
+            self.try_slow_voters()?;
         }
         self.calm_down()?;
         self.come_to_rest()?;
@@ -329,7 +338,7 @@ impl World {
         self.nodes.get(&id).map_or(0, |node| node.run)
     }
 
-    fn step(&mut self) -> Result<(), String> {
+    pub(super) fn step(&mut self) -> Result<(), String> {
         let Some(Reverse(planned)) = self.plans.pop() else {
             return Err("nothing is planned any more".into());
         };
@@ -526,10 +535,15 @@ impl World {
 
     fn begin_disk(&mut self, id: NodeId) -> Result<(), String> {
         let sync_us = self.random.between(50, self.faults.sync_us);
+        let always_us = self.faults.slow_disk_us(id);
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         let (run, slow) = (node.run, node.slow_until > self.now);
         match node.begin_disk()? {
             Turn::Idle => {}
+            Turn::Busy if always_us > 0 && node.is_syncing() => {
+                self.report.tally.count(Deed::SlowVoter);
+                self.plan(sync_us + always_us, Plan::Disk(id, run));
+            }
             Turn::Busy if slow => {
                 self.report.tally.count(Deed::SlowDisk);
                 self.plan(sync_us * SLOWER, Plan::Disk(id, run));
@@ -621,7 +635,7 @@ impl World {
         if blunt {
             self.report.tally.count(Deed::BluntVote);
         }
-        let started = node.start(now, seed, pre_vote)?;
+        let started = node.start(now, seed, pre_vote, self.limits)?;
         let run = node.run;
         match started {
             Started::Up => {}
