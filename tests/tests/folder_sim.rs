@@ -3,7 +3,8 @@
 //! `FOLDER_SEEDS` seeds (from `FOLDER_FIRST`) of `FOLDER_STEPS` steps each; or one `FOLDER_SEED`, told
 //! step by step, and with `FOLDER_ROWS=1` row by row. With `FOLDER_MINUTES` it goes on with further seeds for so long,
 //! also after a failure. The output counts how often each request, excuse and reason to wait was reached.
-//! `FOLDER_WITH=PowerCuts` passes over the seeds without that feature. Only seeds from 1,000,000,000 on have a `Witness`.
+//! `FOLDER_WITH=PowerCuts,Images` passes over the seeds without all those features.
+//! Only seeds from 1,000,000,000 on have a `Witness`.
 //!
 //! `FOLDER_PRINTS=1` prints a hash of all that happened in each seed, and its counts. A change that only moves code leaves
 //! these lines as they are.
@@ -59,7 +60,8 @@ mod tests {
         while next < first + seeds || clock::now() < until {
             let seed = next;
             next += 1;
-            if std::env::var("FOLDER_WITH").is_ok_and(|name| !has_feature(seed, &name)) {
+            let has_all = |names: String| names.split(',').all(|name| has_feature(seed, name));
+            if !std::env::var("FOLDER_WITH").map_or(true, has_all) {
                 continue;
             }
             let report = match check(seed) {

@@ -88,7 +88,7 @@ impl Dir {
             && device(self).is_some_and(|own| Some(own) == device(other))
     }
 
-    /// Seconds since the host of this directory booted, rounded up; `None` in a simulation.
+    /// Seconds since the host of this directory booted, rounded up; `None` in most simulations.
     #[must_use]
     pub fn uptime_secs(&self) -> Option<i64> {
         self.handle.uptime_secs()

@@ -111,6 +111,14 @@ impl Conditions {
         host.is_founder = host.at == 0 && self.level == Level::FIRST;
         host.fs.set_notifier_limits(self.queue, self.watches);
         host.fs.set_stamps(Duration::from_nanos(self.stamp_ns));
+        if features.has(Feature::SeparateDisks) {
+            // Each host has this directory from its beginning.
+            let _ = host.fs.set_system_disk("state", super::old_disks::is_on_system_disk);
+            host.fs.allow_short_files();
+        }
+        if features.has_reboots() {
+            host.fs.show_uptime();
+        }
         let mut between = lock(&host.between);
         (between.users, between.refusals) = (self.users, self.refusals);
         let mut people = lock(&host.people);

@@ -77,6 +77,12 @@ pub(super) enum Feature {
     Outages,
     /// The folder of a host goes back to a snapshot, or is replaced by a copy of one.
     OldDisks,
+    /// A whole host is put back to an image, also while it runs the service.
+    Images,
+    /// The index and the journals are on another disk than the folder, and power cuts leave files half written.
+    SeparateDisks,
+    /// The service syncs its writes in place without their times.
+    UntimedWrites,
     /// Daemons are stopped and killed.
     Kills,
     /// The same, and hosts lose their power.
@@ -152,6 +158,10 @@ const CARE: u64 = 600;
 /// Of a thousand seeds, so many have hooks.
 const HOOKS: u64 = 200;
 
+/// Of a thousand seeds, so many have each of these.
+const DISKS: [(Feature, u64); 3] =
+    [(Feature::Images, 300), (Feature::SeparateDisks, 400), (Feature::UntimedWrites, 600)];
+
 /// Of a thousand seeds with owners, so many change their accounts.
 const ACCOUNTS: u64 = 500;
 
@@ -219,6 +229,13 @@ impl Features {
         }
     }
 
+    /// Draws [`DISKS`] likewise.
+    pub(super) fn draw_disks(&mut self, seed: u64) {
+        let mut random = Random::new(seed ^ 0x00d1_5c50);
+        let on = DISKS.into_iter().filter(|(_, chance)| random.per_mille(*chance));
+        self.0.extend(on.map(|(feature, _)| feature));
+    }
+
     /// Draws [`Feature::Witness`] likewise.
     pub(super) fn draw_witness(&mut self, seed: u64) {
         let mut random = Random::new(seed ^ 0x0317_7e55);
@@ -246,6 +263,11 @@ impl Features {
 
     pub(super) fn has_named(&self, name: &str) -> bool {
         self.0.iter().any(|feature| format!("{feature:?}") == name)
+    }
+
+    /// Whether a daemon can tell from its host's uptime that a power cut was a reboot.
+    pub(super) fn has_reboots(&self) -> bool {
+        self.has(Feature::Images) || self.has(Feature::SeparateDisks)
     }
 
     pub(super) fn has_ignore_rules(&self) -> bool {

@@ -114,6 +114,8 @@ pub(super) struct Host {
     pub(super) folder_rule: FolderRule,
     /// The last snapshot of its data disk.
     pub(super) snapshot: Option<DiskSnapshot>,
+    /// Whether it was put back to an image as the writer of a service, so that its engine may find that the folder went back.
+    pub(super) may_be_behind: bool,
     /// Whether it has ever had to adopt its folder.
     pub(super) has_adopted: bool,
     /// The contents that power cuts took out of its folder. Users may have changed what was left.
@@ -160,6 +162,7 @@ impl Host {
             is_founder: at == 0,
             folder_rule: FolderRule::Marked,
             snapshot: None,
+            may_be_behind: false,
             has_adopted: false,
             damaged: BTreeSet::new(),
             joined_at: None,
@@ -344,6 +347,11 @@ impl Host {
         lock(&self.people).story.extend(said::take().iter().map(|line| format!("host {at}{line}")));
         if self.fs.life() != up.life {
             self.bury();
+            return Ok(());
+        }
+        if matches!(acted, Err(Fatal::FolderWentBack)) && std::mem::take(&mut self.may_be_behind) {
+            lock(&self.people).story.push(format!("host {at}: finds that its folder went back"));
+            self.kill();
             return Ok(());
         }
         acted.map_err(|error| format!("{name} ends: {}", in_words(&error)))?;

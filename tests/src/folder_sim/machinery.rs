@@ -154,7 +154,9 @@ impl World {
         }
         let content = Content::Proposal((*proposal).clone());
         self.check_proposal(at, &content)?;
+        let change = change_of(&content).filter(|_| !self.remnants.is_empty());
         self.log.append(content)?;
+        change.iter().try_for_each(|change| self.check_remnants(at, change))?;
         self.note_last_entry()?;
         self.check_areas()?;
         // It is committed only because a majority has it.

@@ -5,6 +5,7 @@ use pickbox_store::engine::FolderRule;
 use pickbox_types::stat::Kind;
 use rustix::io::Errno;
 
+use super::host::Host;
 use super::people::{contents, lock};
 use super::replicated_log::content_of;
 use super::world::World;
@@ -24,9 +25,14 @@ pub(super) struct DiskSnapshot {
     pub(super) precedes_start: bool,
 }
 
+/// Whether a file of the state directory is on the system disk, where the folder has a disk of its own.
+pub(super) fn is_on_system_disk(name: &[u8]) -> bool {
+    !name.starts_with(b"stamp.") && name != b"sent"
+}
+
 /// The files that are on the system disk where the folder has a disk of its own.
 fn system_files(fs: &FileSystem) -> Result<Vec<String>, Errno> {
-    let names = fs.names("state")?.into_iter().filter(|name| !name.starts_with("stamp."));
+    let names = fs.names("state")?.into_iter().filter(|name| is_on_system_disk(name.as_bytes()));
     let paths = names.map(|name| format!("state/{name}"));
     Ok(paths.filter(|path| fs.stat(path).is_ok_and(|stat| stat.kind == Kind::File)).collect())
 }
@@ -108,14 +114,26 @@ impl World {
         let kind = if is_copy { COPIED } else { RESTORED };
         self.tell(format!("host {at}: {kind}"));
         self.report.tally.note(kind);
+        self.replace_disk(at, |host| {
+            restore_data_disk(&host.fs, image)?;
+            if is_copy {
+                host.fs.rename("folder", "former")?;
+                move_by_copy(&host.fs, "former", "folder")?;
+                host.folder_rule = FolderRule::Accept;
+            }
+            Ok(())
+        })
+    }
+
+    /// Lets `replace` take the disk of a stopped host back, and notes what only that disk had.
+    pub(super) fn replace_disk(
+        &mut self,
+        at: usize,
+        replace: impl FnOnce(&mut Host) -> Result<(), Errno>,
+    ) -> Result<(), Errno> {
         let (host, mut before, mut left) = (&mut self.hosts[at], Vec::new(), Vec::new());
         contents(&host.fs, "", &mut before);
-        restore_data_disk(&host.fs, image)?;
-        if is_copy {
-            host.fs.rename("folder", "former")?;
-            move_by_copy(&host.fs, "former", "folder")?;
-            host.folder_rule = FolderRule::Accept;
-        }
+        replace(host)?;
         host.fs.write_back();
         self.hosts.iter().for_each(|host| contents(&host.fs, "", &mut left));
         let logged: Vec<_> =

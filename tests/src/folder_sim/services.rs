@@ -14,6 +14,7 @@ mod incidents;
 mod ledger;
 mod manager;
 mod network;
+mod old_image;
 mod program;
 mod site;
 mod survival;
@@ -54,6 +55,7 @@ pub(super) fn kinds() -> impl Iterator<Item = &'static str> {
         .chain(ledger::KINDS)
         .chain(cuts::kinds())
         .chain(survival::KINDS)
+        .chain(old_image::KINDS)
 }
 
 fn directory() -> RelPath {
@@ -70,7 +72,9 @@ impl World {
                     site.raise_level()?;
                 }
                 site.draw_attribute();
-                site.episode()?;
+                if !site.try_image()? {
+                    site.episode()?;
+                }
                 site.try_cuts()?;
                 site.try_witness(episode)?;
             }
@@ -116,6 +120,8 @@ impl World {
         site.recover()?;
         story(&mut site)?;
         site.shut_down()?;
+        let ledger = std::mem::take(&mut site.ledger);
+        drop(site);
         // The locks that could not be released expire.
         self.settle(1)?;
         self.pass(100_000_000);
@@ -123,6 +129,7 @@ impl World {
             cuts::database::tidy(&host.fs).map_err(|errno| errno.to_string())?;
         }
         self.come_to_rest()?;
+        ledger.check_lost_writes(self)?;
         self.check_service_records()?;
         self.check_service_attributes()?;
         self.check_rest()

@@ -41,6 +41,8 @@ pub fn kinds() -> impl Iterator<Item = &'static str> {
         super::accounts::KINDS,
         super::outages::KINDS,
         super::old_disks::KINDS,
+        super::images::KINDS,
+        super::power_cuts::KINDS,
         super::adoption::KINDS,
         judge::KINDS,
         ignore_excuses::KINDS,

@@ -24,7 +24,8 @@ use super::losses::Removable;
 use super::machinery::Part;
 use super::membership::founders;
 use super::people::{Presence, Shared, Written, lock};
-use super::replicated_log::{ReplicatedLog, content_of};
+use super::power_cuts::Remnant;
+use super::replicated_log::ReplicatedLog;
 use super::witness::Witness;
 use super::{Failure, Report, said};
 use crate::raft_sim::{Random, fold};
@@ -57,6 +58,7 @@ pub(super) struct World {
     pub(super) only_in_log: BTreeSet<ContentId>,
     /// The contents that were too large for the log.
     pub(super) offered: BTreeSet<ContentId>,
+    pub(super) remnants: Vec<Remnant>,
     pub(super) strays: Strays,
     pub(super) removable: Removable,
     pub(super) written: Shared<Written>,
@@ -110,6 +112,7 @@ impl World {
         features.draw_services(seed, conditions.level);
         features.draw_accounts(seed, conditions.level);
         features.draw_hooks(seed);
+        features.draw_disks(seed);
         for host in &mut hosts {
             conditions.apply(host, &features);
         }
@@ -150,6 +153,7 @@ impl World {
             cut_without_past: Vec::new(),
             only_in_log: BTreeSet::new(),
             offered: BTreeSet::new(),
+            remnants: Vec::new(),
             strays: Strays::default(),
             removable: Removable::default(),
             written,
@@ -230,7 +234,14 @@ impl World {
             self.compare_mirror()?;
             self.sign_mirror_off()?;
         }
-        // These power cuts come last, so that they excuse nothing.
+        self.play_last_trials()?;
+        self.note();
+        self.sum_up();
+        Ok(())
+    }
+
+    /// These have power cuts, and come last so that those excuse nothing.
+    fn play_last_trials(&mut self) -> Result<(), String> {
         if self.features.has(Feature::Accounts) {
             self.try_account_changes()?;
         }
@@ -244,6 +255,16 @@ impl World {
             let writer = self.random.below(self.hosts.len());
             self.cut_receivers(writer)?;
         }
+        // A service has its own such trial. And that of ignored files is over, so the folders have to stay equal.
+        let is_plain = !self.features.has(Feature::Services) && !self.features.has_ignore_rules();
+        if self.features.has(Feature::Images)
+            && is_plain
+            && self.conditions.is_upgraded
+            && self.hosts.len() > 1
+        {
+            self.try_image()?;
+            self.check_rest()?;
+        }
         if self.features.has(Feature::Snapshots) && self.conditions.is_upgraded {
             self.copy_snapshot_and_cut()?;
         }
@@ -255,8 +276,6 @@ impl World {
         {
             self.recycle_beside_snapshots()?;
         }
-        self.note();
-        self.sum_up();
         Ok(())
     }
 
@@ -492,29 +511,5 @@ impl World {
             self.report.tally.note("a kill");
         }
         Ok(())
-    }
-
-    pub(super) fn cut_power(&mut self, at: usize) {
-        self.tell(format!("host {at}: power cut"));
-        if self.conditions.level < Level::RULES {
-            // The names since its last checkpoint may be older than the exact past.
-            self.hosts.iter().for_each(|host| lock(&host.people).lone.stop());
-            self.cut_without_past.push(at);
-        }
-        let (host, random, committed) = (&mut self.hosts[at], &mut self.random, &self.committed);
-        lock(&host.people).bring_folder_back();
-        let shown = |host: &Host| -> BTreeSet<_> {
-            bodies(&host.fs, "folder").values().filter_map(content_of).collect()
-        };
-        let before = shown(host);
-        host.fs.cut_power(&mut |below| {
-            u64::try_from(random.below(usize::try_from(below).unwrap_or(1))).unwrap_or(0)
-        });
-        lock(&host.people)
-            .after_cut(|content| committed.get(&content).is_some_and(Option::is_some));
-        let after = shown(host);
-        host.damaged.extend(before.difference(&after));
-
-        self.report.tally.note("a power cut");
     }
 }

@@ -179,9 +179,9 @@ impl SimulatedHandle {
         format!("simulated {}", self.fs.volume().boot)
     }
 
-    #[expect(clippy::unused_self, reason = "as the kernel's")]
     pub(crate) fn uptime_secs(&self) -> Option<i64> {
-        None
+        let volume = self.fs.volume();
+        i64::try_from((volume.clock_ns - volume.booted_ns?).div_ceil(1_000_000_000)).ok()
     }
 
     #[expect(clippy::unused_self, reason = "as the kernel's")]
@@ -273,7 +273,7 @@ impl SimulatedHandle {
     }
 
     pub(crate) fn sync_data(&self) -> Result<()> {
-        self.call("fdatasync", b"")?.sync(self.at.id);
+        self.call("fdatasync", b"")?.sync_data(self.at.id);
         Ok(())
     }
 

@@ -17,6 +17,7 @@ mod image;
 mod names;
 mod permissions;
 mod power_cut;
+mod system_disk;
 pub mod user;
 mod volume;
 
@@ -132,6 +133,17 @@ impl FileSystem {
     /// `dice(n)` returns a number below n.
     pub fn cut_power(&self, dice: &mut dyn FnMut(u64) -> u64) {
         self.volume().cut_power(dice);
+    }
+
+    /// Lets power cuts leave only the beginning of what was appended to a file, as they do if the kernel was just
+    /// writing it back.
+    pub fn allow_short_files(&self) {
+        self.volume().leaves_short_files = true;
+    }
+
+    /// Lets the daemon see that each power cut from now on is a reboot. Otherwise it looks like a new mount.
+    pub fn show_uptime(&self) {
+        self.volume().booted_ns = Some(0);
     }
 
     /// Writes everything to the disk, as the kernel does by itself within half a minute.

@@ -5,8 +5,8 @@
 //! A file that was never synced is complete or empty (measured on ext4: a rename without a sync
 //! leaves size 0).
 //!
-//! One real outcome is left out: a user's write keeps its bytes, but shows in neither size nor
-//! times. It counts as corruption (`docs/reference/guarantees.md`), and no content rots here.
+//! A write that `fdatasync` has stored keeps its bytes, even if it shows in neither size nor times. That outcome is left
+//! out for other writes: it counts as corruption (`docs/reference/guarantees.md`), and no content rots here.
 
 use std::collections::BTreeMap;
 
@@ -20,9 +20,16 @@ const PAGE_BYTES: usize = 4096;
 impl Volume {
     /// Simulates a power cut. `dice(n)` returns a number below n.
     pub(super) fn cut_power(&mut self, dice: &mut dyn FnMut(u64) -> u64) {
-        let moments = u64::try_from(self.snapshots.len()).unwrap_or(1);
-        let chosen = usize::try_from(dice(moments.max(1))).unwrap_or(0);
-        if let Some(inodes) = self.snapshots.get(chosen).cloned() {
+        let mut moment = |snapshots: &[Inodes]| {
+            let moments = u64::try_from(snapshots.len()).unwrap_or(1);
+            snapshots.get(usize::try_from(dice(moments.max(1))).unwrap_or(0)).cloned()
+        };
+        if let Some(mut inodes) = moment(&self.snapshots) {
+            if let Some(disk) = self.system_disk
+                && let Some(other) = moment(&self.snapshots)
+            {
+                disk.copy(&other, &mut inodes);
+            }
             self.inodes = inodes;
         }
         let mut data = std::mem::take(&mut self.data);
@@ -35,6 +42,9 @@ impl Volume {
                         found.synced.as_ref().filter(|it| it.len() == found.now.len())
                 {
                     found.now.clone_from(old);
+                }
+                if self.leaves_short_files {
+                    shorten(&mut found, dice);
                 }
                 let now = left_of(found, dice);
                 let synced = Some(now.clone());
@@ -52,6 +62,7 @@ impl Volume {
         }
         self.opens.clear();
         self.queues.clear();
+        self.booted_ns = self.booted_ns.map(|_| self.clock_ns);
         self.boot += 1;
         self.life += 1;
         self.commit();
@@ -72,6 +83,15 @@ impl Volume {
             }
         }
         self.inodes = kept;
+    }
+}
+
+/// Often drops a part of what was appended since the last sync.
+fn shorten(data: &mut Data, dice: &mut dyn FnMut(u64) -> u64) {
+    let appended = data.now.strip_prefix(data.synced.as_deref().unwrap_or_default());
+    let appended = u64::try_from(appended.map_or(0, <[u8]>::len)).unwrap_or(0);
+    if appended > 0 && dice(2) == 0 {
+        data.now.truncate(data.now.len() - usize::try_from(dice(appended)).unwrap_or(0));
     }
 }
 

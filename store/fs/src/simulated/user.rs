@@ -97,6 +97,16 @@ impl Open {
         Ok(())
     }
 
+    /// Makes its bytes durable. Its times may still be lost.
+    ///
+    /// # Errors
+    /// `IO` after a power cut.
+    pub fn sync_data(&self) -> Result<()> {
+        self.stat()?;
+        self.fs.volume().sync_data(self.at.id);
+        Ok(())
+    }
+
     /// Sets its size.
     ///
     /// # Errors

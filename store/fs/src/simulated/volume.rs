@@ -6,6 +6,7 @@ use std::sync::Arc;
 use rustix::io::Errno;
 
 use super::events::{Mask, Queues};
+use super::system_disk::SystemDisk;
 use crate::{Kind, Stat};
 use pickbox_types::time::Time;
 
@@ -114,6 +115,10 @@ pub(super) struct Volume {
     pub(super) watches_max: usize,
     pub(super) has_leases: bool,
     pub(super) has_clones: bool,
+    pub(super) leaves_short_files: bool,
+    pub(super) system_disk: Option<SystemDisk>,
+    /// The time of the last power cut, if the daemon can see it.
+    pub(super) booted_ns: Option<u64>,
     /// The birth time of the last inode that had each number.
     pub(super) births: BTreeMap<u64, Time>,
     next: u64,
@@ -140,6 +145,9 @@ impl Volume {
             watches_max: usize::MAX,
             has_leases: true,
             has_clones: false,
+            leaves_short_files: false,
+            system_disk: None,
+            booted_ns: None,
             next: 2,
         };
         let content = InodeContent::Directory { entries: BTreeMap::new(), parent: Self::ROOT };
@@ -393,7 +401,19 @@ impl Volume {
         if let Some(data) = self.data.get_mut(&id) {
             (data.synced, data.edited) = (Some(data.now.clone()), None);
         }
-        self.commit();
+        if !self.commit_system_disk(id) {
+            self.commit();
+        }
+    }
+
+    /// As `fdatasync(2)`: an overwrite within the synced size stores no times, and so commits nothing.
+    pub(super) fn sync_data(&mut self, id: Id) {
+        match self.data.get_mut(&id) {
+            Some(data) if data.synced.as_ref().is_some_and(|old| old.len() == data.now.len()) => {
+                (data.synced, data.edited) = (Some(data.now.clone()), None);
+            }
+            _ => self.sync(id),
+        }
     }
 
     pub(super) fn sync_all(&mut self) {

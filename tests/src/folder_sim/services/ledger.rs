@@ -9,13 +9,16 @@ use pickbox_raft_core::ids::Index;
 use pickbox_supervisor::machine::Time;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::level::Level;
+use pickbox_types::problem_kind::ProblemKind;
 use pickbox_types::services::{HostTrouble, TurnEnd};
 
 use super::cuts::STORE;
+use super::cuts::database::DATABASE;
 use super::network::Network;
 use super::{TOP, directory};
 use crate::folder_sim::disk::bodies;
-use crate::folder_sim::judge::is_within;
+use crate::folder_sim::judge::{SET_ASIDE, is_within};
+use crate::folder_sim::people::contents;
 use crate::folder_sim::replicated_log::content_of;
 use crate::folder_sim::world::World;
 
@@ -25,8 +28,10 @@ const CRASHED: &str = "excused: a service lacks writes of a host that crashed";
 const ABSENT: &str = "excused: a service lacks writes of a host that the majority lost";
 const OVERDUE: &str = "excused: a service lacks writes that were awaited for 90 s";
 const NO_RECORD: &str = "excused: a service lacks writes at level 9";
+const REPORTED: &str = "judged: a write that a takeover has lost is set aside, with a problem";
 /// What a run counts of this.
-pub(super) const KINDS: [&str; 6] = [SAME_HOST, OTHER_HOST, CRASHED, ABSENT, OVERDUE, NO_RECORD];
+pub(super) const KINDS: [&str; 7] =
+    [SAME_HOST, OTHER_HOST, REPORTED, CRASHED, ABSENT, OVERDUE, NO_RECORD];
 
 /// How long the standbys wait for a living writer, as the manual states it.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -42,7 +47,7 @@ pub(super) struct WriterPause {
 
 #[derive(Default)]
 pub(super) struct Ledger {
-    last_number: u64,
+    pub(super) last_number: u64,
     /// The directory as the service has left it.
     files: BTreeMap<String, ContentId>,
     /// The host on which it ran last, and until when.
@@ -50,8 +55,12 @@ pub(super) struct Ledger {
     pub(super) ran_until: Time,
     /// Whether that host has lost its power since the start.
     has_crashed: bool,
-    /// What such cuts have left of files, if the log never had it. The daemon cannot tell that from an edit.
-    torn: BTreeSet<ContentId>,
+    /// What the last power cut there has left in the directory of a service with cuts.
+    at_power_cut: BTreeSet<ContentId>,
+    /// Those contents that the log lacked when another host took over, each with its host.
+    lost_writes: BTreeSet<(usize, ContentId)>,
+    /// The directory in the log when the host was put back to an image.
+    flushed: BTreeMap<String, ContentId>,
     /// The latest lock of the service before another host took over, and why that host need not have waited.
     lock: Option<Index>,
     excuse: Option<&'static str>,
@@ -89,9 +98,49 @@ impl Ledger {
     pub(super) fn note_power_cut(&mut self, world: &World, at: usize) {
         if at == self.host {
             self.has_crashed = true;
-            let left = files_of(world, at).into_values();
-            self.torn.extend(left.filter(|it| !is_empty(*it) && !world.log.has_had(*it)));
         }
+        if at == self.host && !self.is_taken_over && has_cuts(world) {
+            // A database is set aside as its files, which differ from what a connection finds.
+            let left = bodies(&world.hosts[at].fs, TOP).into_iter();
+            let plain = left.filter(|(name, _)| name != DATABASE);
+            self.at_power_cut = plain.filter_map(|(_, body)| content_of(&body)).collect();
+        }
+    }
+
+    /// The last host of the service is put back to an image, which destroys its unsent writes.
+    pub(super) fn note_image(&mut self, world: &World) {
+        self.has_crashed = true;
+        self.forget_lost_writes(self.host);
+        let prefix = format!("{}/", directory());
+        let logged = world.log.newest_tree().iter().filter_map(|(path, (_, body))| {
+            Some((path.strip_prefix(&prefix)?.to_owned(), content_of(body)?))
+        });
+        self.flushed = logged.filter(|(name, _)| !is_within(name, STORE)).collect();
+    }
+
+    /// What a host had set aside may have gone with its disk.
+    pub(super) fn forget_lost_writes(&mut self, at: usize) {
+        self.lost_writes.retain(|(host, _)| *host != at);
+    }
+
+    /// Whether the log has a numbered file after this one.
+    pub(super) fn has_sent_after(&self, world: &World, number: u64) -> bool {
+        let is_later = |name: &str| name.parse().is_ok_and(|it: u64| it > number);
+        self.files.iter().any(|(name, content)| is_later(name) && world.log.has_had(*content))
+    }
+
+    /// At rest, each write that outlasted a power cut and was lost in a takeover is kept, and a problem says so.
+    pub(super) fn check_lost_writes(&self, world: &mut World) -> Result<(), String> {
+        for (at, content) in &self.lost_writes {
+            let mut kept = Vec::new();
+            contents(&world.hosts[*at].fs, SET_ASIDE, &mut kept);
+            let alarms = world.hosts[*at].status(world.now_us)?.alarms;
+            if !kept.contains(content) || alarms.iter().all(|it| it.kind != ProblemKind::SetAside) {
+                return Err(format!("a takeover lost {content}, and host {at} does not say so"));
+            }
+            world.report.tally.note(REPORTED);
+        }
+        Ok(())
     }
 
     /// Looks at the log after an entry. A takeover is judged by the moment at which its lock was granted.
@@ -116,6 +165,12 @@ impl Ledger {
         if self.is_taken_over && std::mem::take(&mut self.pause.is_on) {
             let turns = world.service_record().into_iter().flat_map(|it| &it.turns);
             self.pause.is_overtaken = turns.rev().nth(1).is_some_and(|turn| !turn.is_sent);
+        }
+        let mut turns = world.service_record().into_iter().flat_map(|it| &it.turns);
+        if self.is_taken_over && turns.rfind(|it| it.node == node).is_some_and(|it| !it.is_sent) {
+            let lost =
+                self.at_power_cut.iter().filter(|it| !is_empty(**it) && !world.log.has_had(**it));
+            self.lost_writes.extend(lost.map(|content| (self.host, *content)));
         }
     }
 
@@ -149,6 +204,11 @@ impl Ledger {
         if std::mem::take(&mut self.has_fallen_back) {
             self.files.clone_from(&found);
         }
+        self.at_power_cut.clear();
+        let flushed = std::mem::take(&mut self.flushed);
+        if let Some((name, _)) = flushed.iter().find(|(name, it)| found.get(*name) != Some(it)) {
+            return Err(format!("after an image, the service does not find the log's {name}"));
+        }
         let excuse = self.excuse();
         let mut kind = if at == self.host { SAME_HOST } else { OTHER_HOST };
         for name in self.files.keys().chain(found.keys()) {
@@ -156,9 +216,6 @@ impl Ledger {
             let is_committed = |it: &ContentId| !is_empty(*it) && world.log.has_had(*it);
             match excuse {
                 _ if wanted == actual => {}
-                _ if self.has_crashed && actual.is_some_and(|it| self.torn.contains(it)) => {
-                    kind = CRASHED;
-                }
                 Some(excuse) if !wanted.is_some_and(is_committed) => kind = excuse,
                 _ => {
                     return Err(format!(
@@ -192,6 +249,10 @@ fn files_of(world: &World, at: usize) -> BTreeMap<String, ContentId> {
     let found =
         bodies(&world.hosts[at].fs, TOP).into_iter().filter(|(name, _)| !is_within(name, STORE));
     found.filter_map(|(name, body)| Some((name, content_of(&body)?))).collect()
+}
+
+fn has_cuts(world: &World) -> bool {
+    world.service_record().is_some_and(|record| record.cut_turn().is_some())
 }
 
 /// A power cut leaves many empty files. All other contents are unique.

@@ -15,7 +15,7 @@ use crate::raft_sim::Random;
 /// Their directory, within that of the store.
 pub(super) const DATA: &str = "data";
 /// The paths from the directory of the service.
-pub(super) const DATABASE: &str = "store/data/app.db";
+pub(in crate::folder_sim::services) const DATABASE: &str = "store/data/app.db";
 const WAL: &str = "store/data/app.db-wal";
 const CACHE: &str = "store/data/cache";
 const LOCK: &str = "store/data/lock";

@@ -104,6 +104,8 @@ pub(super) struct Store {
     pub(super) links: u64,
     /// Whether the log has all those names.
     pub(super) are_links_sent: bool,
+    /// Whether it calls `fdatasync` after each write in place.
+    pub(super) syncs_data: bool,
 }
 
 impl Store {
@@ -115,6 +117,7 @@ impl Store {
             last_upload: None,
             links: 0,
             are_links_sent: false,
+            syncs_data: false,
         }
     }
 
@@ -226,10 +229,14 @@ impl Store {
 
     fn write(&mut self, access: WriteAccess) -> Result<()> {
         let (text, place) = (self.text(0), self.random.next());
+        let syncs_data = self.syncs_data;
         let file = self.opened_for(access)?;
         let offset = place % file.stat()?.size.saturating_sub(16).max(1);
         match access {
             WriteAccess::Appends => file.append(&text),
+            WriteAccess::Writes if syncs_data => {
+                file.write_at(&text, offset).and_then(|()| file.sync_data())
+            }
             WriteAccess::Writes => file.write_at(&text, offset),
             WriteAccess::Maps => file.store_again(&text, offset),
         }

@@ -62,6 +62,8 @@ pub(in crate::folder_sim::services) struct CutJudge {
     moments: BTreeMap<usize, usize>,
     flush: Option<OpenFlush>,
     explained_until: Time,
+    /// Whether the writer was put back to an image since the last start. It turns cuts off until it has all files.
+    has_old_disk: bool,
 }
 
 /// Whether the last entry has a further part of a cut.
@@ -110,6 +112,11 @@ impl CutJudge {
         lock(&self.timeline).note(&world.hosts[at].fs);
     }
 
+    /// The writer is put back to an image. What that has is no state of the service.
+    pub(in crate::folder_sim::services) fn note_image(&mut self) {
+        self.has_old_disk = true;
+    }
+
     pub(in crate::folder_sim::services) fn judge_entry(
         &mut self,
         world: &mut World,
@@ -142,6 +149,8 @@ impl CutJudge {
         let is_excused = world.now() <= self.explained_until.min(self.cutting_since + ESTABLISHED);
         match same.map(|it| it.cuts) {
             None | Some(CutMode::On) => return Ok(()),
+            // The promise goes on.
+            Some(CutMode::Off) if self.has_old_disk => return Ok(()),
             Some(CutMode::Off) if is_excused => world.report.tally.note(STOPPED),
             Some(_) => return Err(format!("cuts stop without an excuse: {same:?}")),
         }
@@ -179,6 +188,7 @@ impl CutJudge {
             (self.oldest, self.is_promised, self.flush) = (timeline.now(), true, None);
         }
         drop(timeline);
+        self.has_old_disk = false;
         if self.cut_turn.is_none() {
             self.lapse();
         }

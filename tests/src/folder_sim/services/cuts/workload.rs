@@ -11,6 +11,7 @@ use super::deeds::{self, BURST, Deed, LAND, SPOIL_UPLOAD, Store};
 use super::judge::CutJudge;
 use super::pauses::Freezer;
 use super::timeline::Timeline;
+use crate::folder_sim::features::Feature;
 use crate::folder_sim::people::{Shared, Written, lock};
 use crate::folder_sim::services::TOP;
 use crate::folder_sim::tally::Tally;
@@ -53,8 +54,10 @@ impl Workload {
         judge: &CutJudge,
     ) -> Shared<Self> {
         let fs = world.hosts[at].fs.clone();
+        let mut store = Store::new(fs.clone(), world.random.next());
+        store.syncs_data = world.features.has(Feature::UntimedWrites);
         let workload = Arc::new(Mutex::new(Self {
-            store: Store::new(fs.clone(), world.random.next()),
+            store,
             database: Database::find(&fs, world.now_us),
             fs,
             random: Random::new(world.random.next()),
