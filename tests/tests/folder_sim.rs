@@ -39,6 +39,21 @@ mod tests {
         run(Options { seed, steps: number("FOLDER_STEPS", 400) })
     }
 
+    /// Runs short seeds with this feature, until all of `wanted` has happened.
+    fn check_until_drawn(feature: &str, wanted: &[&str]) {
+        let mut tally = Tally::default();
+        for seed in (0..SEEDS_FOR_ALL).filter(|seed| has_feature(*seed, feature)) {
+            let report = run(Options { seed, steps: 10 });
+            tally.add(
+                &report.unwrap_or_else(|failure| panic!("{failure}, with FOLDER_STEPS=10")).tally,
+            );
+            if wanted.iter().all(|kind| tally.of(kind) > 0) {
+                return;
+            }
+        }
+        panic!("not all of {wanted:?} were drawn:\n{tally}");
+    }
+
     /// Promises P1 to P5, P9, P11 and P12, in every mixture of users, requests, kills, power cuts and delays: see the
     /// module `folders`.
     #[test]
@@ -112,45 +127,35 @@ mod tests {
     /// A service that cannot do its job answers again, and loses nothing: see `folder_sim/services/ailments.rs`.
     #[test]
     fn an_ailing_service_is_restarted_or_handed_over() {
-        let mut tally = Tally::default();
         let wanted = [
             "service: it hangs",
             "service: a link goes down",
             "service: a disk stays full",
             "service: it hangs during maintenance",
         ];
-        for seed in (0..SEEDS_FOR_ALL).filter(|seed| has_feature(*seed, "Care")) {
-            let report = run(Options { seed, steps: 10 });
-            tally.add(
-                &report.unwrap_or_else(|failure| panic!("{failure}, with FOLDER_STEPS=10")).tally,
-            );
-            if wanted.iter().all(|kind| tally.of(kind) > 0) {
-                return;
-            }
-        }
-        panic!("not all of {wanted:?} were drawn:\n{tally}");
+        check_until_drawn("Care", &wanted);
+    }
+
+    /// No lock and no write of the old side outlasts a recovery unnoticed: see `folder_sim/services/old_side.rs`.
+    #[test]
+    fn a_recovery_ends_the_lock_of_a_service_and_keeps_its_lost_writes() {
+        let wanted = [
+            "judged: a writer is taken back after a recovery",
+            "judged: a writer is recovered while its service runs",
+        ];
+        check_until_drawn("Cuts", &wanted);
     }
 
     /// The promise of cuts, in seeds that do little else: see `folder_sim/services/cuts`.
     #[test]
     fn takeovers_and_restores_give_states_that_the_writer_had() {
-        let mut tally = Tally::default();
         let wanted = [
             "judged: a flush under cuts",
             "judged: that cut is not the last state",
             "judged: a restore gives a cut",
             "store: a queued write lands",
         ];
-        for seed in (0..SEEDS_FOR_ALL).filter(|seed| has_feature(*seed, "Cuts")) {
-            let report = run(Options { seed, steps: 10 });
-            tally.add(
-                &report.unwrap_or_else(|failure| panic!("{failure}, with FOLDER_STEPS=10")).tally,
-            );
-            if wanted.iter().all(|kind| tally.of(kind) > 0) {
-                return;
-            }
-        }
-        panic!("not all of {wanted:?} were drawn:\n{tally}");
+        check_until_drawn("Cuts", &wanted);
     }
 
     /// While the status is `OK`, any one of two servers and their witness can fail: see `folder_sim/witness/trial.rs` and

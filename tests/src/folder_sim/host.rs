@@ -19,8 +19,8 @@ use pickbox_store::contents::history::HistoryStore;
 use pickbox_store::contents::worker::patch_exchange::PatchExchange;
 use pickbox_store::engine::ports::{Outgoing, StoreStatus, WatchRequest};
 use pickbox_store::engine::{
-    Engine, EngineOptions, Event, ExistingFilesPolicy, Fatal, FolderRule, InvariantCheck, StateDir,
-    open_index, peer_codec, set_aside,
+    Engine, EngineOptions, Event, ExistingFilesPolicy, Fatal, FolderRule, InvariantCheck,
+    LeftServices, StateDir, open_index, peer_codec, set_aside,
 };
 use pickbox_store::syncer::{self, SyncDone, SyncJob};
 use pickbox_types::breaker::HoldRule;
@@ -306,6 +306,18 @@ impl Host {
             Err(error) if !has_died => Err(format!("{} stops: {}", self.name(), in_words(&error))),
             _ => Ok(()),
         }
+    }
+
+    /// Keeps the directories of the services, as a daemon does before it is taken back after a recovery.
+    pub(super) fn record_services(&self) -> Result<(), String> {
+        let (failed, fatal) = (|error: FolderError| error.to_string(), |it: Fatal| in_words(&it));
+        self.fs.set_hook(None);
+        let state = self.fs.folder("state").and_then(StateDir::simulated).map_err(failed)?;
+        // A daemon does not start without its folder.
+        let Ok(folder) = self.fs.folder("folder") else { return Ok(()) };
+        let mut accounts = Accounts::with_service(Box::new(self.names.clone()));
+        let services = LeftServices::open(&state).map_err(fatal)?;
+        services.map_or(Ok(()), |it| it.record(&state, &folder, &mut accounts).map_err(fatal))
     }
 
     /// Sets the state of a stopped daemon aside, as `--rejoin` does.

@@ -144,7 +144,10 @@ impl World {
         self.elected = None;
         self.witness.forget_log();
         self.start(survivor)?;
-        (0..self.hosts.len()).filter(|at| *at != survivor).try_for_each(|at| self.readmit(at))?;
+        for at in (0..self.hosts.len()).filter(|at| *at != survivor) {
+            self.hosts[at].record_services()?;
+            self.readmit(at)?;
+        }
         if had_witness {
             self.report.tally.note(witness::RECOVERED);
             self.admit_witness()?;

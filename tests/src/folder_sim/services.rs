@@ -15,6 +15,7 @@ mod ledger;
 mod manager;
 mod network;
 mod old_image;
+mod old_side;
 mod program;
 mod site;
 mod survival;
@@ -53,6 +54,7 @@ pub(super) fn kinds() -> impl Iterator<Item = &'static str> {
     incidents
         .chain([RAISE, attributes::KIND, ailments::OTHER_SETTINGS])
         .chain(ledger::KINDS)
+        .chain(old_side::KINDS)
         .chain(cuts::kinds())
         .chain(survival::KINDS)
         .chain(old_image::KINDS)
@@ -81,7 +83,7 @@ impl World {
             for _ in 0..if site.world.features.has(Feature::Care) { EPISODES } else { 0 } {
                 site.fall_ill()?;
             }
-            Ok(())
+            site.try_old_side()
         })
     }
 

@@ -95,15 +95,18 @@ impl Ledger {
         self.has_fallen_back = true;
     }
 
+    /// A recovery has cut the log. The service's last host was left out, and must keep all that the log now lacks.
+    pub(super) fn note_recovery(&mut self, world: &World) {
+        (self.has_fallen_back, self.has_crashed) = (true, true);
+        self.note_lost(world, plain_contents(world, self.host));
+    }
+
     pub(super) fn note_power_cut(&mut self, world: &World, at: usize) {
         if at == self.host {
             self.has_crashed = true;
         }
         if at == self.host && !self.is_taken_over && has_cuts(world) {
-            // A database is set aside as its files, which differ from what a connection finds.
-            let left = bodies(&world.hosts[at].fs, TOP).into_iter();
-            let plain = left.filter(|(name, _)| name != DATABASE);
-            self.at_power_cut = plain.filter_map(|(_, body)| content_of(&body)).collect();
+            self.at_power_cut = plain_contents(world, at);
         }
     }
 
@@ -168,10 +171,14 @@ impl Ledger {
         }
         let mut turns = world.service_record().into_iter().flat_map(|it| &it.turns);
         if self.is_taken_over && turns.rfind(|it| it.node == node).is_some_and(|it| !it.is_sent) {
-            let lost =
-                self.at_power_cut.iter().filter(|it| !is_empty(**it) && !world.log.has_had(**it));
-            self.lost_writes.extend(lost.map(|content| (self.host, *content)));
+            self.note_lost(world, self.at_power_cut.clone());
         }
+    }
+
+    /// Of these contents of the service's last host, those that the log lacks must be set aside there.
+    fn note_lost(&mut self, world: &World, left: BTreeSet<ContentId>) {
+        let lost = left.into_iter().filter(|it| !is_empty(*it) && !world.log.has_had(*it));
+        self.lost_writes.extend(lost.map(|content| (self.host, content)));
     }
 
     fn excuse_for_takeover(&self, world: &World, network: &Network) -> Option<&'static str> {
@@ -249,6 +256,12 @@ fn files_of(world: &World, at: usize) -> BTreeMap<String, ContentId> {
     let found =
         bodies(&world.hosts[at].fs, TOP).into_iter().filter(|(name, _)| !is_within(name, STORE));
     found.filter_map(|(name, body)| Some((name, content_of(&body)?))).collect()
+}
+
+/// Without the database: that is set aside as its files, which differ from what a connection finds.
+fn plain_contents(world: &World, at: usize) -> BTreeSet<ContentId> {
+    let plain = bodies(&world.hosts[at].fs, TOP).into_iter().filter(|(name, _)| name != DATABASE);
+    plain.filter_map(|(_, body)| content_of(&body)).collect()
 }
 
 fn has_cuts(world: &World) -> bool {

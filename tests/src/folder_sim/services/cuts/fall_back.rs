@@ -23,12 +23,8 @@ impl Site<'_> {
         self.world.tell_timed("--- trial: the writer is lost during the return of the standby");
         let writer = self.ledger.host;
         let standby = 1 - writer;
-        self.expect("the standby has all", RECOVERY, |it| {
-            it.world.hosts[standby].up.as_ref().map(|up| up.reported_placed)
-                == Some(it.world.log.len())
-        })?;
-        let shared = self.cuts.as_ref().map_or(0, CutJudge::oldest);
-        self.leave_behind(standby)?;
+        let shared = self.leave_behind(standby)?;
+        self.send_log_only(standby)?;
         crash_host(self, Target { at: writer, is_alone: false })?;
         self.managers[writer].boot_at(Time::MAX);
         self.network.links[standby].slow_until = Time::ZERO;
@@ -49,14 +45,27 @@ impl Site<'_> {
         self.ledger.check_reports()
     }
 
-    /// The writer commits cuts alone. The standby then gets their entries, and no contents.
-    fn leave_behind(&mut self, standby: usize) -> Result<(), String> {
+    /// Cuts a standby off, and lets the writer commit cuts without it. Returns the number of the last state that both have.
+    pub(in crate::folder_sim::services) fn leave_behind(
+        &mut self,
+        standby: usize,
+    ) -> Result<usize, String> {
+        self.expect("the standby has all", RECOVERY, |it| {
+            it.world.hosts[standby].up.as_ref().map(|up| up.reported_placed)
+                == Some(it.world.log.len())
+        })?;
+        let shared = self.cuts.as_ref().map_or(0, CutJudge::oldest);
         self.network.links[standby].cut_until = Time::MAX;
         self.network.links[standby].slow_until = Time::MAX;
         let until = self.world.within(5) + Duration::from_secs(8);
         self.expect("the pause ends", RECOVERY, |it| !it.is_frozen())?;
         self.program.iter().try_for_each(|it| it.write(self.world, &mut self.ledger, true))?;
         self.expect("time passes", RECOVERY, |it| it.world.now() > until)?;
+        Ok(shared)
+    }
+
+    /// The standby gets the entries of those cuts, and no contents.
+    fn send_log_only(&mut self, standby: usize) -> Result<(), String> {
         self.network.links[standby].cut_until = Time::ZERO;
         self.tick()?;
         self.expect("the standby has the log", RECOVERY, |it| {

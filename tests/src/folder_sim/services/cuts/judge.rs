@@ -93,7 +93,7 @@ impl CutJudge {
     }
 
     /// The admin lets the service go back, but to no state before this one.
-    pub(super) fn allow_return_to(&mut self, number: usize) {
+    pub(in crate::folder_sim::services) fn allow_return_to(&mut self, number: usize) {
         self.oldest = number;
     }
 
