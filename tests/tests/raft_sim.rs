@@ -140,15 +140,24 @@ mod tests {
         }
     }
 
-    /// The usual seeds are too few to be sure that they reach the judges of slow voters.
-    #[test]
-    fn takeovers_beside_slow_voters_are_tried() {
+    /// Runs short seeds of both kinds until all these deeds have happened. The usual seeds are too few to be sure of that.
+    fn check_until_drawn(deeds: &[Deed]) {
         let mut tally = Tally::default();
         let is_complete = (1..=200).flat_map(|seed| [seed, WITNESS_SEEDS + seed]).any(|seed| {
             tally.add(&check(seed, 100).tally);
-            Deed::SLOW.iter().all(|deed| tally.of(*deed) > 0)
+            deeds.iter().all(|deed| tally.of(*deed) > 0)
         });
         assert!(is_complete, "{tally}");
+    }
+
+    #[test]
+    fn takeovers_beside_slow_voters_are_tried() {
+        check_until_drawn(&Deed::SLOW);
+    }
+
+    #[test]
+    fn the_old_side_stops_after_a_recovery_but_not_for_a_clone() {
+        check_until_drawn(&Deed::RECOVERED);
     }
 
     /// Tells one seed, every step of it.

@@ -16,16 +16,17 @@
 //! | a witness gets no proposal, and no uncommitted entry that its leader's disk lacks | [`Checker::on_send`] |
 //! | a witness never campaigns | [`Checker::on_send`], [`Checker::on_leader`] |
 //! | a witness has the index and term of each entry | [`Checker::on_write`], [`Checker::on_apply`] |
+//! | a node that has learnt of a later epoch sends and commits nothing, over crashes | [`Checker::on_step`] |
 //! | reads see all that was committed before them, and nothing else | [`Checker::on_read`] |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft_core::Core;
 use pickbox_raft_core::event::LogOp;
 use pickbox_raft_core::ids::{Incarnation, Index, LogPosition, NodeId, Serial, Term};
 use pickbox_raft_core::log::{Content, Entry, Proposal};
 use pickbox_raft_core::members::Members;
 use pickbox_raft_core::message::{Ballot, Body, Message, Verdict};
+use pickbox_raft_core::{Core, Output};
 
 use super::machine::{Machine, fingerprint};
 use super::shadow::Shadow;
@@ -65,11 +66,36 @@ pub(crate) struct Checker {
     committed: LogPosition,
     /// The same of each term, by the leader that committed it.
     committed_in: BTreeMap<Term, Index>,
+    /// The nodes that have learnt of a later epoch.
+    stopped: BTreeSet<NodeId>,
 }
 
 impl Checker {
     pub(crate) fn committed(&self) -> Index {
         self.committed.index
+    }
+
+    pub(crate) fn is_stopped(&self, id: NodeId) -> bool {
+        self.stopped.contains(&id)
+    }
+
+    /// A node has learnt of a later epoch, or that it was only a clone's.
+    pub(crate) fn on_later_epoch(&mut self, id: NodeId, is_stopped: bool) {
+        if is_stopped {
+            self.stopped.insert(id);
+        } else {
+            self.stopped.remove(&id);
+        }
+    }
+
+    /// A node has taken a step with this output.
+    pub(crate) fn on_step(&self, core: &Core, before: Before, out: &Output) -> Check {
+        let is_active =
+            !out.messages.is_empty() || core.commit() > before.commit || core.leader().is_some();
+        if is_active && self.is_stopped(core.id()) {
+            return Err(format!("{} goes on after it has learnt of a later epoch", core.id()));
+        }
+        Ok(())
     }
 
     pub(crate) fn elections(&self) -> u64 {

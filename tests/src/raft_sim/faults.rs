@@ -117,6 +117,12 @@ pub enum Deed {
     TimelyTakeover,
     /// The same, after the leader has reported that a takeover would not be in time.
     UnfitTakeover,
+    /// A server is recovered, and the other members return.
+    Recovery,
+    /// A copy of a server is recovered for a trial, and answers in its name.
+    RecoveredClone,
+    /// A member stops, because it has reached that copy and not the original.
+    MisledByClone,
 }
 
 impl Deed {
@@ -181,6 +187,9 @@ impl Deed {
     pub const SLOW: [Self; 4] =
         [Self::SlowVoter, Self::SlowTakeover, Self::TimelyTakeover, Self::UnfitTakeover];
 
+    /// All that only the last trial of a world has.
+    pub const RECOVERED: [Self; 3] = [Self::Recovery, Self::RecoveredClone, Self::MisledByClone];
+
     /// What the evil hand does by itself. The rest happens to messages, comes with a death, or is
     /// what people do.
     const EVIL: [Self; 19] = [
@@ -238,9 +247,8 @@ impl Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rare =
-            Deed::BESIDE_WITNESS.into_iter().chain(Deed::SLOW).filter(|deed| self.of(*deed) > 0);
-        let deeds = Deed::ALL.into_iter().chain(rare);
+        let rare = Deed::BESIDE_WITNESS.into_iter().chain(Deed::SLOW).chain(Deed::RECOVERED);
+        let deeds = Deed::ALL.into_iter().chain(rare.filter(|deed| self.of(*deed) > 0));
         let parts: Vec<String> = deeds.map(|deed| format!("{deed:?} {}", self.of(deed))).collect();
         f.write_str(&parts.join(", "))
     }

@@ -15,7 +15,7 @@
 //! to rest with every change applied once everywhere.
 //!
 //! The seeds above [`WITNESS_SEEDS`] begin with two servers and a witness: see `witness`. Some seeds of both kinds
-//! have voters whose disks are always slow: see `slow`.
+//! have voters whose disks are always slow: see `slow`. Some end with a forced recovery: see `recovery`.
 
 mod checker;
 mod clock;
@@ -26,6 +26,7 @@ mod network;
 mod node;
 mod people;
 mod random;
+mod recovery;
 mod shadow;
 mod slow;
 mod wishes;

@@ -110,6 +110,11 @@ impl Network {
         self.cut.insert((from, to));
     }
 
+    /// Whether messages pass in both directions.
+    pub(crate) fn connects(&self, a: NodeId, b: NodeId) -> bool {
+        !self.cut.contains(&(a, b)) && !self.cut.contains(&(b, a))
+    }
+
     pub(crate) fn is_cut(&self) -> bool {
         !self.cut.is_empty()
     }

@@ -5,12 +5,16 @@ use std::sync::Arc;
 
 use pickbox_raft::disk::Disk;
 use pickbox_raft::disk::sim::{Keep, SECTOR_BYTES, SimDisk};
+use pickbox_raft::superseded;
 use pickbox_raft::wal::{Options, Wal, WalError};
 use pickbox_raft_core::event::{LogOp, LogRead, NeedState, ReadPurpose};
-use pickbox_raft_core::ids::{Incarnation, Index, IoSeq, LogPosition, NodeId, ReadId, Serial};
+use pickbox_raft_core::ids::{
+    Epoch, Incarnation, Index, IoSeq, LogPosition, NodeId, ReadId, Serial,
+};
 use pickbox_raft_core::limits::Limits;
 use pickbox_raft_core::log::{Entry, Payload, Proposal};
 use pickbox_raft_core::members::Members;
+use pickbox_raft_core::supersession::Supersession;
 use pickbox_raft_core::time::Time;
 use pickbox_raft_core::{Config, Core, PreVote};
 
@@ -22,6 +26,9 @@ use super::shadow::{Change, Shadow, changes};
 
 /// What a node said last has arrived after so long, or never will.
 const LAST_WORDS_US: u64 = 5_000_000;
+
+/// The epoch of every node. Only a recovered host has a later one.
+pub(crate) const EPOCH: Epoch = Epoch::new(0);
 
 /// Small, so that all bounds are reached: the usual ones would need megabytes.
 pub(crate) const LIMITS: Limits = Limits {
@@ -113,6 +120,7 @@ pub(crate) enum Turn {
 #[derive(Debug)]
 pub(crate) struct Running {
     pub(crate) core: Core,
+    pub(crate) supersession: Supersession,
     wal: Wal<SimDisk>,
     /// Waits for the disk.
     jobs: VecDeque<Job>,
@@ -288,8 +296,10 @@ impl Node {
             asked_at: now,
             outstanding: None,
         };
+        let later = superseded::load(&self.disk, EPOCH).map_err(|error| error.to_string())?;
         self.up = Some(Running {
             core,
+            supersession: Supersession::new(EPOCH, later),
             wal,
             jobs: VecDeque::new(),
             batch: None,

@@ -49,7 +49,7 @@ impl World {
 
     /// Waits until a leader has committed two more entries of its term, and returns that term. Of a new leader, the
     /// first is its own, and the second a proposal.
-    fn await_commits(&mut self, within_us: u64) -> Result<Term, String> {
+    pub(super) fn await_commits(&mut self, within_us: u64) -> Result<Term, String> {
         let deadline = self.now + within_us;
         let before = self.checker.committed();
         let has_committed = |leader: &&Core| {
@@ -62,7 +62,7 @@ impl World {
             }
             if self.now > deadline {
                 return Err(format!(
-                    "slow voters commit nothing within {within_us} us: {}",
+                    "nothing is committed within {within_us} us: {}",
                     self.unrest()
                 ));
             }

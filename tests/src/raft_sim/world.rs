@@ -20,6 +20,7 @@ use super::machine::fold;
 use super::network::Network;
 use super::node::{Health, Job, LIMITS, Node, Running, Started, Turn};
 use super::random::Random;
+use super::recovery::OldSide;
 use super::wishes::{Wish, key_of};
 use super::witness::{Trial, WITNESS_NAME};
 use super::{Failure, Options, Report, Story, WITNESS_SEEDS};
@@ -199,7 +200,9 @@ impl World {
         self.come_to_rest()?;
         self.report.elections = self.checker.elections();
         self.report.committed = self.checker.committed().get();
-        self.check_end()
+        self.check_end()?;
+        let random = Random::new(self.options.seed.rotate_left(16));
+        OldSide::draw(self, random).map_or(Ok(()), OldSide::run)
     }
 
     /// Ends all faults; every node wants to say one more thing.
@@ -228,12 +231,17 @@ impl World {
         Ok(())
     }
 
+    /// How long it may take without faults until something new is accepted.
+    pub(super) fn accept_us(&self) -> u64 {
+        // Who votes without asking makes others wait anew each time, and one whose disk was slow
+        // waits longer for a while (seed 2390): these only end up well.
+        if self.has_blunt_votes { REST_US } else { ACCEPT_US }
+    }
+
     /// Without faults something new must be accepted soon, and all must agree in the end.
     fn come_to_rest(&mut self) -> Result<(), String> {
         let steps_max = self.report.steps + REST_STEPS_MAX;
-        // Who votes without asking makes others wait anew each time, and one whose disk was slow
-        // waits longer for a while (seed 2390): these only end up well.
-        let accept_us = if self.has_blunt_votes { REST_US } else { ACCEPT_US };
+        let accept_us = self.accept_us();
         while !self.is_at_rest() {
             let waited = self.now - self.quiet_at;
             if self.accepted_at.is_none() && waited > accept_us {
@@ -442,6 +450,7 @@ impl World {
         if let Some(fatal) = out.fatal {
             return Err(format!("{id} stops: {fatal:?}"));
         }
+        self.checker.on_step(&up.core, before, &out)?;
         self.check(id, before.last.index, &out)?;
         let Some(up) = self.nodes.get_mut(&id).and_then(|node| node.up.as_mut()) else {
             return Ok(());
@@ -653,7 +662,11 @@ impl World {
         let Some(node) = self.nodes.get(&id) else { return Ok(()) };
         let ahead = node.up.as_ref().filter(|up| up.machine.at.index > up.core.last().index);
         let at = ahead.map(|up| (up.machine.at, up.machine.members.clone()));
+        let is_superseded = node.up.as_ref().is_some_and(|up| up.supersession.is_superseded());
         self.tell(|| format!("{id} starts"));
+        if is_superseded {
+            self.react(id, Event::Superseded(true))?;
+        }
         let after = self.random.between(0, 100_000);
         self.plan_client(id, run, after);
         match at {
