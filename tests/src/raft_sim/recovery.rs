@@ -47,7 +47,7 @@ impl<'a> OldSide<'a> {
         let servers: Vec<NodeId> = there.iter().copied().filter(|id| !id.is_witness()).collect();
         let server = random.pick(&servers).filter(|_| random.per_mille(WORLDS))?;
         let others: Vec<NodeId> = there.into_iter().filter(|id| *id != server).collect();
-        let later = Epoch::new(EPOCH.get() + 1 + u32::from(random.per_mille(300)));
+        let later = Epoch::new(EPOCH.get() + 1 + u64::from(random.per_mille(300)));
         (!others.is_empty()).then_some(Self { world, random, server, others, later })
     }
 
