@@ -46,9 +46,9 @@ const MARK_BYTES_MAX: usize = 256 * 1024;
 /// A node that rejoins by itself is a clone if the leader says this often that the member is connected. Each answer
 /// takes seconds. The first may still be about this node's own former run.
 const REFUSALS_OF_A_CLONE: usize = 2;
-/// The longest wait for a service's lock from before a forced recovery. A service with a longer one has stopped
-/// already if this host has heard of the recovery, and otherwise does so at its next renewal.
-const LOCK_WAIT_MAX: Duration = Duration::from_secs(20);
+/// The longest wait for a service's lock from before a forced recovery. It is far above the time of any lock that is
+/// meant for a takeover. A service with a longer one stops at its next renewal.
+const LOCK_WAIT_MAX: Duration = Duration::from_mins(10);
 
 /// The mark: a node joins again, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -265,7 +265,8 @@ pub(crate) fn take_part_anew(
 }
 
 /// Keeps the services' directories for `export --lost`, when a host returns after a forced recovery. `outlast` waits until
-/// a lock of that length has ended, and with it a service that still ran here.
+/// a lock of that length has ended, and with it a service that still ran here. Its later writes would reach the cluster
+/// as single files.
 fn record_services(
     (state, folder): (&StateDir, &Folder),
     name: &str,
