@@ -14,11 +14,16 @@ use pickbox_types::stat::{Kind, Stat};
 
 use super::disk::state_dir::DISCARDED;
 use super::fatal::Fatal;
-use super::lost_turns::{EntryFacts, EntryView, PLACE, TurnShelf};
+use super::lost_turns::{EntryFacts, EntryView, Keep, PLACE, TurnShelf};
 use super::row_view::is_unchanged;
 use super::state::Engine;
 
 impl EntryView for Engine {
+    /// After a power outage, a commit that was synced by `fdatasync` can be in any file, under its old times.
+    fn keep(&self) -> Keep {
+        if self.lifecycle.outage.is_some() { Keep::All } else { Keep::ChangedOrBusy }
+    }
+
     fn facts(&mut self, path: &RelPath, stat: &Stat) -> Result<Option<EntryFacts>, Fatal> {
         let row = self.rows().at_path(path)?.map(|(_, row)| row);
         let seen = row.as_ref().and_then(|row| row.seen.as_ref());

@@ -102,7 +102,10 @@ impl FormerView<'_> {
 }
 
 impl EntryView for FormerView<'_> {
-    const KEEP: Keep = Keep::All;
+    /// The versions are those of a log that was given up, so the cluster may lack any of them.
+    fn keep(&self) -> Keep {
+        Keep::All
+    }
 
     fn facts(&mut self, path: &RelPath, stat: &Stat) -> Result<Option<EntryFacts>, Fatal> {
         let mut attached = None;

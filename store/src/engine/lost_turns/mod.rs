@@ -20,7 +20,7 @@ mod shelf;
 use std::collections::BTreeMap;
 
 pub use self::left_behind::LeftServices;
-pub(super) use self::recording::{EntryFacts, EntryView};
+pub(super) use self::recording::{EntryFacts, EntryView, Keep};
 pub(super) use self::shelf::{PLACE, TurnShelf};
 use pickbox_raft_core::ids::Index;
 use pickbox_types::name::RelPath;

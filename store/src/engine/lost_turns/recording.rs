@@ -18,7 +18,7 @@ use crate::engine::writers::keep;
 use crate::lost_turns::{KeptFile, LostEntry, empty_file, kept_name};
 
 /// A file that was written so shortly before the last change of the directory is kept, even if it looks like the
-/// cluster's version. After queued writes or a power outage its times prove nothing, and the history drops the versions
+/// cluster's version. After queued writes its times prove nothing, and the history drops the versions
 /// of busy files first. An older file is trusted to be the log's version, and the export needs the cluster's
 /// copy of it.
 const BUSY_SECS: i64 = 24 * 3_600;
@@ -36,13 +36,14 @@ pub(in crate::engine) struct EntryFacts {
 pub(in crate::engine) enum Keep {
     /// The cluster has the versions of the others.
     ChangedOrBusy,
-    /// The versions are those of a log that was given up, so the cluster may lack any of them.
+    /// Any file may differ from what the cluster has.
     All,
 }
 
 /// Tells the [`EntryFacts`].
 pub(in crate::engine) trait EntryView {
-    const KEEP: Keep = Keep::ChangedOrBusy;
+    /// Which files the record has to keep.
+    fn keep(&self) -> Keep;
 
     /// `None` if the attributes of the entry cannot be read.
     fn facts(&mut self, path: &RelPath, stat: &Stat) -> Result<Option<EntryFacts>, Fatal>;
@@ -65,12 +66,12 @@ struct ListedEntry {
 impl DirectoryListing {
     /// Lists all at and below `top`. An entry that cannot be read is listed without a body, so that the export can tell
     /// that it is missing.
-    pub(super) fn of<V: EntryView>(
+    pub(super) fn of(
         folder: &Folder,
         top: &RelPath,
-        view: &mut V,
+        view: &mut impl EntryView,
     ) -> Result<Self, Fatal> {
-        let mut listing = Self { entries: Vec::new(), changed: Time::default(), keep: V::KEEP };
+        let mut listing = Self { entries: Vec::new(), changed: Time::default(), keep: view.keep() };
         let mut waiting = vec![(top.clone(), folder.look(top))];
         while let Some((path, stat)) = waiting.pop() {
             let Some(stat) = stat.present() else {

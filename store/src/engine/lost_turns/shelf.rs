@@ -171,11 +171,16 @@ mod tests {
     use super::*;
     use crate::agreed::world::rel;
     use crate::engine::lost_turns::EntryFacts;
+    use crate::engine::lost_turns::Keep;
 
     /// A host whose entries all differ from the log.
     struct AllChanged;
 
     impl EntryView for AllChanged {
+        fn keep(&self) -> Keep {
+            Keep::ChangedOrBusy
+        }
+
         fn facts(&mut self, _: &RelPath, _: &Stat) -> Result<Option<EntryFacts>, Fatal> {
             Ok(Some(EntryFacts { attributes: Attributes::default(), logged: None }))
         }

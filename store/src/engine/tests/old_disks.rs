@@ -462,6 +462,18 @@ fn a_lost_commit_under_the_time_of_the_last_cut_raises_the_problem() {
 }
 
 #[test]
+fn the_record_of_a_lost_turn_has_a_commit_in_a_file_that_had_rested_for_days() {
+    let mut site = Site::new();
+    leave(&site.fleet, "app/rested", b"first", -3 * 24 * 3_600);
+    site.commit("next");
+    let mut fleet = take_over(site);
+    leave(&fleet, "app/rested", b"later", 0);
+    assert_eq!(start(&mut fleet), Outcome::quiet(&["next", "first"]).setting_aside("later"));
+    let record = files(&fleet.hosts[0].state().join("discarded/turns"));
+    assert!(record.values().any(|bytes| bytes == b"later"), "{:?}", record.keys());
+}
+
+#[test]
 fn a_lost_deletion_raises_the_problem_and_a_later_one_on_the_standby_does_not() {
     for is_lost in [true, false] {
         let mut fleet = take_over(Site::new());
