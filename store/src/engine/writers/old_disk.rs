@@ -29,11 +29,11 @@ impl Engine {
         if directory.is_none_or(|directory| self.index.services().at(&directory).is_none()) {
             return Ok(false);
         }
-        // What was written since is the work of the service or its admin. But the daemon itself writes to a database
-        // when it rolls a journal back.
+        // What was written since is the work of the service or its admin. But the daemon itself changes a directory
+        // when it removes the leftovers in it, and a database when it rolls a journal back.
         Ok(self.is_old(seen)
             || (self.lifecycle.predates_adoption(&seen.stat)
-                && self.open_database(row).may_exist()))
+                && (row.is_seen_directory() || self.open_database(row).may_exist())))
     }
 
     /// Whether such a file is still being read or set aside, after all else is compared. The service must not start

@@ -97,8 +97,7 @@ impl Engine {
     }
 
     /// Takes the change of a row back if another node is its writer, or if it is of an old disk. Returns whether that is
-    /// so, even if the work has
-    /// to wait: the caller must then not send the change.
+    /// so, even if the work has to wait: the caller must then not send the change.
     pub(in crate::engine) fn put_back(
         &mut self,
         id: LocalId,
