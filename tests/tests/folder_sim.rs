@@ -18,7 +18,7 @@ mod tests {
         FIRST_WITNESS_SEED, Failure, LocalFile, Options, Report, Tally, UserChange, WriterDisk,
         act_at_each_call, act_at_each_call_of_placing, has_feature, ignore_before_placing,
         kill_at_each_call, lose_state_at_each_call, recover_without_last_entry, run,
-        run_witness_trials,
+        run_recovery_trial, run_witness_trials,
     };
     use pickbox_types::record::Body;
 
@@ -143,7 +143,19 @@ mod tests {
             "judged: a writer is taken back after a recovery",
             "judged: a writer is recovered while its service runs",
         ];
-        check_until_drawn("Cuts", &wanted);
+        let (mut tally, first) = (Tally::default(), number("FOLDER_FIRST", 0));
+        // `FOLDER_SEEDS` makes it go on after both were drawn.
+        let least = first + number("FOLDER_SEEDS", 0);
+        for seed in (first..least + SEEDS_FOR_ALL).filter(|seed| has_feature(*seed, "Cuts")) {
+            let report = run_recovery_trial(seed);
+            tally.add(
+                &report.unwrap_or_else(|failure| panic!("{failure}, in its recovery alone")).tally,
+            );
+            if seed >= least && wanted.iter().all(|kind| tally.of(kind) > 0) {
+                return;
+            }
+        }
+        panic!("not all of {wanted:?} were drawn:\n{tally}");
     }
 
     /// The promise of cuts, in seeds that do little else: see `folder_sim/services/cuts`.

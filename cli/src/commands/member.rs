@@ -74,7 +74,8 @@ struct Add {
 }
 
 /// Remove a host from the cluster. The files in that host's folder stay. If the host answers, its services
-/// move to standbys and its pending changes are fetched first; if that fails, it stays a member. To retire the last host, run only `pickbox setup --undo`.
+/// move to standbys and its pending changes are fetched first; if that fails, it is not removed. To retire the last
+/// host, run only `pickbox setup --undo`.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "remove")]
 struct Remove {

@@ -123,7 +123,7 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<Exit, CliError> {
         output::say(format_args!(
             "{done} Start it {start}. Then start each remaining daemon once with --join {address} --rejoin; a \
              daemon on another machine also needs --token-file with a token from `pickbox token create`. Their \
-             folders are kept, and files that differ become conflict copies. `pickbox export --lost` then has their \
+             folders are kept, and files that differ become conflict copies. `pickbox export NAME --lost` then has their \
              data of each service."
         ));
     }
@@ -221,7 +221,7 @@ fn recover(arguments: &RecoverArguments, state_dir: &Path) -> Result<Option<Recr
             "The cluster was already re-created, and {name} is a member of it. Run `pickbox setup FOLDER \
              --token-file FILE` here with a token from there. Without a service, start this daemon once with \
              --rejoin and --join with the address of {name}. To go on with the data of this host instead, stop each \
-             service of that cluster with `pickbox service stop` there, stop its daemons, and run this command again."
+             service of that cluster with `pickbox service stop NAME` there, stop its daemons, and run this command again."
         ))),
         Advice::Other(name) => Err(CliError::Cluster(format!(
             "{name} has changes that this host lacks. Run `pickbox recover` there."

@@ -134,6 +134,14 @@ pub fn run_witness_trials(seed: u64) -> Result<Report, Failure> {
     })
 }
 
+/// Runs only the trial of a forced recovery, in a seed that has a service with cuts.
+///
+/// # Errors
+/// When something that must hold does not.
+pub fn run_recovery_trial(seed: u64) -> Result<Report, Failure> {
+    world::World::live(seed, world::World::run_service_over_recovery)
+}
+
 /// Whether a seed turns on the feature with this name, such as `PowerCuts`. One that fails at once counts too.
 #[must_use]
 pub fn has_feature(seed: u64, name: &str) -> bool {

@@ -83,13 +83,18 @@ impl World {
             for _ in 0..if site.world.features.has(Feature::Care) { EPISODES } else { 0 } {
                 site.fall_ill()?;
             }
-            site.try_old_side()
+            if site.world.random.per_mille(400) { site.try_old_side() } else { Ok(()) }
         })
     }
 
     /// The service goes only through the trials of a witness.
     pub(super) fn run_service_beside_witness(&mut self) -> Result<(), String> {
         self.with_service(|site| (0..2).try_for_each(|round| site.try_witness(round)))
+    }
+
+    /// The service goes only through the trial of a forced recovery.
+    pub(super) fn run_service_over_recovery(&mut self) -> Result<(), String> {
+        self.with_service(|site| site.try_old_side())
     }
 
     /// Starts the service, plays a story, shuts it down, and judges the hosts at rest.

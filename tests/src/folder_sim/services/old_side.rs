@@ -22,12 +22,11 @@ pub(super) const KINDS: [&str; 2] = [TAKEN_BACK, RECOVERED];
 const NOTICE: Duration = Duration::from_secs(1);
 
 impl Site<'_> {
-    /// Holds the trial in some seeds. The service runs, and no fault is left.
+    /// Holds the trial if the cluster allows it. The service runs, and no fault is left.
     pub(super) fn try_old_side(&mut self) -> Result<(), String> {
         if !self.can_lose_host()
             || !self.is_cutting()
             || self.world.log.state().level() < Level::SAFETY
-            || self.world.random.per_mille(500)
         {
             return Ok(());
         }
