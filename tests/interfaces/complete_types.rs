@@ -94,8 +94,7 @@ all_variants! {
     PauseAnswer { Run Pause NoTurn };
     PauseStep { Ready Unable Paused Resumed };
     ProblemKind { NoQuorum Unreachable Excluded Cloned Rejoining Joining FolderMissing StateAtRisk ExistingFiles
-        WitnessUnfit
-        OldVersion Paused DiskLow DiskFull DigestsDiffer Held Blocked Stuck Late StaleDatabase DatabaseInUse
+        WitnessUnfit OldVersion Paused DiskLow DiskFull DigestsDiffer Held Blocked Stuck Late StaleDatabase DatabaseInUse
         DivertedCommits Corrupt LongAcl AccountMissing Unwatched Clock ClocksDiffer LostRefs SnapshotsFillDisk
         SnapshotIncomplete HistoryFilling StillIgnored SetAside ServiceUnreplicated WriterMissing ServiceDown NoStandby
         ServiceFailing StandbyUnfit ServiceMissing ServiceDataLeft ServiceTwoVoters ServiceLagging ServiceOpenFile

@@ -6,8 +6,6 @@ use serde::{Deserialize, Serialize};
 macro_rules! problem_kinds {
     ($($(#[$attribute:meta])* $kind:ident = $word:literal,)*) => {
         /// What is wrong. It is sent as its word, so versions that know different kinds understand each other.
-        ///
-        /// Programs match on all its variants, so it gets no further ones: a new problem takes the nearest kind.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         #[serde(from = "String", into = "&str")]
         pub enum ProblemKind {
