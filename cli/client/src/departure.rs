@@ -99,12 +99,19 @@ fn host<'a>(report: &'a StatusReport, node: &str) -> Option<&'a NodeReport> {
     report.nodes.iter().find(|it| it.node_id == node)
 }
 
-/// A status in which a host has answered or is offline, unless that takes too long.
+/// A status in which a host has answered since this call or is offline, unless that takes too long. The daemon keeps
+/// answers for a moment, and the admin may just have solved a problem there.
 fn report_with_answer(target: &Target, node: &str) -> Result<StatusReport, CliError> {
-    let mut poll = StatusPoll::new(target, Some(clock::now() + SILENCE));
+    let began = clock::now();
+    let mut poll = StatusPoll::new(target, Some(began + SILENCE));
     loop {
+        let waited = clock::now().duration_since(began);
         let report = poll.next_report()?;
-        if poll.is_late() || host(&report, node).is_none_or(|it| it.reached != Reached::Silent) {
+        let is_known = |host: &NodeReport| match host.reached {
+            Reached::Yes => host.heard_ms_ago.is_none_or(|ms| Duration::from_millis(ms) <= waited),
+            reached => reached != Reached::Silent,
+        };
+        if poll.is_late() || host(&report, node).is_none_or(is_known) {
             return Ok(report);
         }
     }
