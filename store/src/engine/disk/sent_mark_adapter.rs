@@ -10,6 +10,7 @@ use pickbox_types::cuts::CutMode;
 use pickbox_types::op::{Change, Op};
 use pickbox_types::record::FileId;
 use pickbox_types::services::{ServiceAction, TurnReport};
+use pickbox_types::sqlite::DatabaseHeader;
 
 use super::sent_mark::{ProposalId, SentMark};
 use super::stamp;
@@ -60,7 +61,9 @@ impl Engine {
         change: &Change,
         in_flight: &InFlight,
     ) -> Result<(), Fatal> {
-        if !relies_on_whole_disk(change) && !self.sends_file_of_writer(&in_flight.flights)? {
+        if !relies_on_whole_disk(change)
+            && !self.sends_file_of_writer(change, &in_flight.flights)?
+        {
             return Ok(());
         }
         let proposal = &in_flight.proposal;
@@ -75,11 +78,17 @@ impl Engine {
     }
 
     /// Whether a proposal has new bytes of a database, or of a file in a directory that only this node writes.
-    fn sends_file_of_writer(&mut self, flights: &[Flight]) -> Result<bool, Fatal> {
-        for row in flights.iter().filter_map(Flight::row) {
-            if row.what == OperationKind::Content
-                && (self.own_directory(row.id)?.is_some() || self.is_database(Some(row.id))?)
-            {
+    fn sends_file_of_writer(&mut self, change: &Change, flights: &[Flight]) -> Result<bool, Fatal> {
+        for (op, flight) in change.ops.iter().zip(flights) {
+            let Some(row) = flight.row().filter(|row| row.what == OperationKind::Content) else {
+                continue;
+            };
+            // The bytes of a small file are at hand, which saves a read of each file in a burst.
+            let is_database = match op.brings().find_map(|(_, new)| new.inline.as_deref()) {
+                Some(bytes) => DatabaseHeader::parse(bytes).is_some(),
+                None => self.is_database(Some(row.id))?,
+            };
+            if is_database || self.own_directory(row.id)?.is_some() {
                 return Ok(true);
             }
         }
