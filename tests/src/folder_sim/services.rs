@@ -93,6 +93,10 @@ impl World {
     }
 
     /// The service goes only through the trial of a forced recovery.
+    #[expect(
+        clippy::redundant_closure_for_method_calls,
+        reason = "the method has one lifetime only"
+    )]
     pub(super) fn run_service_over_recovery(&mut self) -> Result<(), String> {
         self.with_service(|site| site.try_old_side())
     }

@@ -183,7 +183,7 @@ impl Deed {
         Self::Readmit,
     ];
 
-    /// All that only a world with [slow voters](Faults::with_slow_voters) has.
+    /// All that only a world with slow voters has.
     pub const SLOW: [Self; 4] =
         [Self::SlowVoter, Self::SlowTakeover, Self::TimelyTakeover, Self::UnfitTakeover];
 
