@@ -68,7 +68,7 @@ impl World {
         }
         self.work_unhurried(at)?;
         self.work_without(at)?;
-        self.settle(1)?;
+        self.come_to_rest()?;
         let flushed = self.logged_contents();
         self.put_back(&image)?;
         self.start(at)?;
