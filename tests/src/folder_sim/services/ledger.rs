@@ -110,15 +110,19 @@ impl Ledger {
         }
     }
 
-    /// The last host of the service is put back to an image, which destroys its unsent writes.
-    pub(super) fn note_image(&mut self, world: &World) {
+    /// The last host of the service is put back to an image, which destroys its later writes. The log had `former` when
+    /// the image was taken.
+    pub(super) fn note_image(&mut self, world: &World, former: &BTreeMap<String, ContentId>) {
         self.has_crashed = true;
         self.forget_lost_writes(self.host);
-        let prefix = format!("{}/", directory());
-        let logged = world.log.newest_tree().iter().filter_map(|(path, (_, body))| {
-            Some((path.strip_prefix(&prefix)?.to_owned(), content_of(body)?))
-        });
-        self.flushed = logged.filter(|(name, _)| !is_within(name, STORE)).collect();
+        self.flushed = logged_files(world);
+        if !has_cuts(world) {
+            // Files are sent one by one. So an edit on the image that never left is still later than the log's version.
+            let on_image = files_of(world, self.host);
+            self.flushed.retain(|name, content| {
+                former.get(name) != Some(content) || on_image.get(name) == Some(content)
+            });
+        }
     }
 
     /// What a host had set aside may have gone with its disk.
@@ -256,6 +260,15 @@ fn files_of(world: &World, at: usize) -> BTreeMap<String, ContentId> {
     let found =
         bodies(&world.hosts[at].fs, TOP).into_iter().filter(|(name, _)| !is_within(name, STORE));
     found.filter_map(|(name, body)| Some((name, content_of(&body)?))).collect()
+}
+
+/// The same in the log.
+pub(super) fn logged_files(world: &World) -> BTreeMap<String, ContentId> {
+    let prefix = format!("{}/", directory());
+    let logged = world.log.newest_tree().iter().filter_map(|(path, (_, body))| {
+        Some((path.strip_prefix(&prefix)?.to_owned(), content_of(body)?))
+    });
+    logged.filter(|(name, _)| !is_within(name, STORE)).collect()
 }
 
 /// Without the database: that is set aside as its files, which differ from what a connection finds.

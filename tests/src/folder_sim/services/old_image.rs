@@ -4,6 +4,7 @@
 use pickbox_supervisor::machine::Time;
 
 use super::RECOVERY;
+use super::ledger::logged_files;
 use super::site::Site;
 use crate::folder_sim::features::Feature;
 
@@ -25,6 +26,7 @@ impl Site<'_> {
         let is_writer = self.world.random.per_mille(800);
         let at = if is_writer { writer } else { (writer + 1) % self.managers.len() };
         let image = self.world.take_image(at);
+        let logged = logged_files(self.world);
         let number = self.ledger.last_number;
         self.expect("a write after the image is sent", RECOVERY, |it| {
             it.ledger.has_sent_after(it.world, number)
@@ -42,7 +44,7 @@ impl Site<'_> {
             self.world.note_adoption(at);
         }
         if at == self.ledger.host {
-            self.ledger.note_image(self.world);
+            self.ledger.note_image(self.world, &logged);
             self.cuts.iter_mut().for_each(super::cuts::CutJudge::note_image);
         } else {
             self.ledger.forget_lost_writes(at);
