@@ -1,6 +1,7 @@
 //! The `syncer` thread makes placed files durable before a checkpoint, so that edits do not wait for that. It does one
 //! job at a time. Between the jobs it trims the history, which takes as long.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, select};
@@ -32,7 +33,12 @@ const REST_MAX: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SyncJob {
     /// These files and directories, and the directories that hold them.
-    Files(Vec<RelPath>),
+    Files {
+        /// Their paths when the job was made.
+        paths: Vec<RelPath>,
+        /// The inodes that the holding directories had then, if those may be renamed before the job is done.
+        holders: BTreeMap<RelPath, u64>,
+    },
     /// The whole file system.
     All,
 }
@@ -136,13 +142,14 @@ fn log_evicted(why: &str, evicted: Result<Evicted, TrimError>) {
     }
 }
 
-/// Does one job. If a file or directory cannot be opened, the whole file system is synced.
+/// Does one job. If a file or directory cannot be opened, or a directory has left its path, the whole file system is
+/// synced.
 ///
 /// # Errors
 /// The first path that could not be synced. A file that is gone is no error.
 pub fn sync(folder: &Folder, job: &SyncJob) -> Result<(), String> {
-    let SyncJob::Files(paths) = job else { return sync_all(folder.root()) };
-    let mut directories = std::collections::BTreeSet::new();
+    let SyncJob::Files { paths, holders } = job else { return sync_all(folder.root()) };
+    let mut directories = BTreeSet::new();
     for path in paths {
         let Some((parent, name)) = path.split() else {
             directories.insert(path.clone());
@@ -160,10 +167,18 @@ pub fn sync(folder: &Folder, job: &SyncJob) -> Result<(), String> {
         directories.insert(parent);
     }
     for directory in directories {
+        let expected = holders.get(&directory);
+        let is_same =
+            |dir: &Dir| expected.is_none_or(|ino| dir.stat_self().is_ok_and(|it| it.ino == *ino));
         match folder.dir(&directory).into() {
-            Found::Present(dir) => dir.sync().map_err(|error| error.to_string())?,
-            Found::Absent => {}
-            Found::Unknown(_) => return sync_all(folder.root()),
+            Found::Present(dir) if is_same(&dir) => {
+                dir.sync().map_err(|error| error.to_string())?;
+            }
+            Found::Absent if expected.is_none() => {}
+            // The files of a renamed directory were missed above, and no later job would list them.
+            Found::Present(_) | Found::Absent | Found::Unknown(_) => {
+                return sync_all(folder.root());
+            }
         }
     }
     Ok(())
@@ -179,6 +194,7 @@ mod tests {
     use pickbox_types::name::Name;
 
     use super::*;
+    use crate::agreed::world::rel;
 
     #[test]
     fn a_file_that_cannot_be_opened_is_not_taken_for_synced() {
@@ -187,8 +203,28 @@ mod tests {
         fs.write("folder/file", b"placed").unwrap();
         let folder = fs.folder("folder").unwrap();
         fs.set_hook(Some(Box::new(|_| Err(rustix::io::Errno::IO))));
-        let job = SyncJob::Files([RelPath::new("file").unwrap()].into());
+        let job = SyncJob::Files { paths: vec![rel("file")], holders: BTreeMap::new() };
         assert!(sync(&folder, &job).is_err());
+    }
+
+    #[test]
+    fn a_file_is_synced_although_its_directory_was_renamed_meanwhile() {
+        for is_replaced in [false, true] {
+            let fs = pickbox_fs::simulated::FileSystem::new();
+            fs.make_dir("folder").unwrap();
+            fs.make_dir("folder/next").unwrap();
+            fs.write_back();
+            fs.write("folder/next/page", b"placed").unwrap();
+            let holders = [(rel("next"), fs.stat("folder/next").unwrap().ino)].into();
+            let job = SyncJob::Files { paths: vec![rel("next/page")], holders };
+            fs.rename("folder/next", "folder/live").unwrap();
+            if is_replaced {
+                fs.make_dir("folder/next").unwrap();
+            }
+            sync(&fs.folder("folder").unwrap(), &job).unwrap();
+            fs.cut_power(&mut |_| 0);
+            assert_eq!(fs.read("folder/live/page").unwrap(), b"placed", "{is_replaced}");
+        }
     }
 
     /// The age of the objects is checked once an hour, however many there are.

@@ -6,6 +6,7 @@
 //! changed paths.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -384,7 +385,11 @@ impl Step<'_> {
         for path in outsiders {
             service.saw_outsider(path, self.now_ms);
         }
-        let job = if paths.len() > SYNCED_FILES_MAX { SyncJob::All } else { SyncJob::Files(paths) };
+        let job = if paths.len() > SYNCED_FILES_MAX {
+            SyncJob::All
+        } else {
+            SyncJob::Files { paths, holders: BTreeMap::new() }
+        };
         let directory = service.directory.clone();
         let leftovers =
             service.attempt.as_mut().map(|attempt| std::mem::take(&mut attempt.leftovers));

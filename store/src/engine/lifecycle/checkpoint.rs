@@ -12,6 +12,8 @@
 //!
 //! Setting `bytes_since_checkpoint` to at least 1 asks for a checkpoint even if no entry follows.
 
+use std::collections::BTreeMap;
+
 use pickbox_fs::FolderError;
 use pickbox_raft_core::ids::{Index, LogPosition};
 
@@ -23,6 +25,7 @@ use crate::engine::lifecycle::folder_age::FolderAge;
 use crate::engine::lifecycle::outage::Outage;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
+use crate::placed::LocalId;
 use crate::syncer::{SyncDone, SyncJob};
 
 /// While more files than this wait to be placed, the floor of checkpoints stays where it is.
@@ -160,14 +163,26 @@ impl Engine {
         if self.lifecycle.checkpoint.syncing.whole {
             return Ok(Some(SyncJob::All));
         }
-        let ids: Vec<_> = self.lifecycle.checkpoint.syncing.rows.iter().copied().collect();
-        let mut paths = Vec::with_capacity(ids.len());
-        for id in ids {
+        self.job_for_rows().map(Some)
+    }
+
+    /// The job that syncs the rows of this checkpoint one by one.
+    fn job_for_rows(&self) -> Result<SyncJob, Fatal> {
+        let (mut paths, mut holders) = (Vec::new(), BTreeMap::new());
+        for id in &self.lifecycle.checkpoint.syncing.rows {
             // A row without a path is in quarantine, and is not synced. Nor is a file that is renamed before the syncer
             // reaches it. Its row is listed again when it is placed, or its next change is committed.
-            paths.extend(self.path_of_row(id)?);
+            let Some(path) = self.path_of_row(*id)? else { continue };
+            // That does not hold if its directory is renamed, so the syncer has to notice that.
+            if let (Some((holder, _)), Some(row)) = (path.split(), self.row(*id)?)
+                && row.parent != LocalId::ROOT
+                && let Some(stat) = self.seen_stat(row.parent)?
+            {
+                holders.insert(holder, stat.ino);
+            }
+            paths.push(path);
         }
-        Ok(Some(SyncJob::Files(paths)))
+        Ok(SyncJob::Files { paths, holders })
     }
 
     /// Syncs on this thread the few files that were placed during the sync. The index contains them, so their entries

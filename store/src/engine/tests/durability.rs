@@ -25,7 +25,7 @@ use crate::syncer::{SyncDone, SyncJob};
 
 /// What a checkpoint that begins now would sync.
 fn files_of(job: Option<SyncJob>) -> Vec<String> {
-    let Some(SyncJob::Files(paths)) = job else { panic!("{job:?}") };
+    let Some(SyncJob::Files { paths, .. }) = job else { panic!("{job:?}") };
     let mut paths: Vec<_> = paths.iter().map(ToString::to_string).collect();
     paths.sort();
     paths
