@@ -116,13 +116,15 @@ impl World {
             let host = &mut self.hosts[at];
             let status = host.status(now)?;
             reasons.push(format!(
-                "{} idle {} undecided {} unplaced {} live {} held {} waiting {:?} next {} of {}",
+                "{} idle {} undecided {} unplaced {} live {} held {} left out {} forgotten {} waiting {:?} next {} of {}",
                 host.name(),
                 host.is_idle(),
                 status.undecided,
                 status.unplaced,
                 status.live,
                 status.held,
+                status.left_out,
+                status.forgetting.done_index,
                 status.waiting,
                 host.next,
                 self.log.len(),

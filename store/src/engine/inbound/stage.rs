@@ -410,7 +410,7 @@ impl Engine {
 
     /// Syncs a received content if its version is older than the last checkpoint, as in a repair. The check after a
     /// power outage covers only newer versions. A large file was allocated beforehand, so an outage would leave zeros
-    /// of the right size, which would then pass for an edit. A small file is left empty, and `outage_recovery`
+    /// of the right size, which would then pass for an edit. A small file is left short, and `outage_recovery`
     /// recognises that at any age.
     fn sync_old_version(
         &self,

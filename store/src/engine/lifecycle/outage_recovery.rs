@@ -10,8 +10,9 @@
 //! an outage, and `mark` holds the identity of the mount while a run is under way, or `clean` after a clean stop.
 
 use pickbox_raft_core::ids::{Incarnation, Index};
+use pickbox_types::content_id::INLINE_BYTES_MAX;
 use pickbox_types::reconcile::Base;
-use pickbox_types::record::{Body, FileId};
+use pickbox_types::record::{Body, FileId, Record};
 use pickbox_types::stat::Kind;
 use pickbox_types::time::Time;
 
@@ -239,20 +240,27 @@ impl Engine {
             // Mainly the times decide: an outage can leave those of an old version, but makes up no new ones.
             return Ok((!self.is_edit_despite_outage(row, file)?).then_some(file));
         }
-        // A file that was empty before this start is suspect too, however old its version: a program's save may have
-        // lost its bytes. As an edit, it would empty the file on all nodes.
+        // A file that had lost its end before this start is suspect too, however old its version. As an edit, it would
+        // shorten the file on all nodes.
         let (Some(outage), Some(seen)) = (self.lifecycle.outage_time, &row.seen) else {
             return Ok(None);
         };
-        // Only an empty regular file shows such a loss. Any other change of a file that is no suspect is an edit.
-        // A file that was emptied after the outage was detected is a user's work, and must not be filled again. So is
-        // one that was emptied between the reboot and this start, which `is_edit_despite_outage` finds below.
-        if seen.stat.kind != Kind::File || seen.stat.size > 0 || seen.stat.ctime >= outage {
+        // A file that was shortened after the outage was detected is a user's work, and must not be filled again. So is
+        // one that was shortened between the reboot and this start, which `is_edit_despite_outage` finds below.
+        if seen.stat.kind != Kind::File || seen.stat.ctime >= outage {
             return Ok(None);
         }
-        let agreed = self.index.record(file)?.map(|record| record.body);
-        let is_emptied = matches!(agreed, Some(Body::File { size, .. }) if size > 0);
-        Ok((is_emptied && !self.is_edit_despite_outage(row, file)?).then_some(file))
+        let Some(Record { body: Body::File { size, .. }, attributes, .. }) =
+            self.index.record(file)?
+        else {
+            return Ok(None);
+        };
+        // A program's save may have lost all its bytes. And a small version that was placed again, as after `reject`, was
+        // not synced, and may have lost some: no write of a program leaves that version's time. Any other change of a
+        // file that is no suspect is an edit.
+        let is_torn_copy = size <= INLINE_BYTES_MAX && seen.attributes().mtime == attributes.mtime;
+        let has_lost_end = seen.stat.size < size && (seen.stat.size == 0 || is_torn_copy);
+        Ok((has_lost_end && !self.is_edit_despite_outage(row, file)?).then_some(file))
     }
 
     /// Whether a power outage destroyed the only copy of a file, on the only node. Then the damaged file counts as its

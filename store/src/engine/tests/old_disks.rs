@@ -182,6 +182,19 @@ fn a_file_that_is_cut_short_under_its_own_time_is_restored_without_a_problem() {
     assert_eq!(start(&mut fleet), Outcome::quiet(&["whole"]));
 }
 
+/// As after `reject`, which places old versions again without a sync.
+#[test]
+fn a_small_file_of_any_age_that_is_cut_short_under_its_own_time_is_restored() {
+    for (secs, expected) in [(0, "whole"), (1, "who")] {
+        let mut fleet = pair();
+        share(&mut fleet, 1, "app/f", "whole");
+        fleet.checkpoint(0);
+        cut_power(&mut fleet, 0);
+        leave(&fleet, "app/f", b"who", secs);
+        assert_eq!(start(&mut fleet), Outcome::quiet(&[expected]));
+    }
+}
+
 #[test]
 fn what_was_appended_before_a_power_cut_is_sent() {
     for journal in [Journal::Kept, Journal::Lost] {
