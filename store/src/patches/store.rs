@@ -331,7 +331,8 @@ impl PatchStore {
     }
 
     /// Whether a forgotten version still has its patch.
-    pub(crate) fn has_forgotten(&self) -> bool {
+    #[must_use]
+    pub fn has_forgotten(&self) -> bool {
         self.state().versions.values().any(|stored| stored.is_forgotten)
     }
 

@@ -30,6 +30,7 @@ use pickbox_types::node_status::NodeStatus;
 use pickbox_types::observation::{Observation, Seen, Sighting};
 use pickbox_types::owner::OwnerRule;
 use pickbox_types::requests::{Answer, Freshness, Query, Request};
+use pickbox_types::time::Time;
 use pickbox_watch::simulated::Steps;
 
 use self::patch_link::PatchLink;
@@ -511,9 +512,13 @@ impl Host {
     pub(super) fn sync(&mut self, now_us: u64) -> Result<bool, String> {
         if let Some(up) = &self.up {
             up.history.sync_if_requested();
-            // Of a trim only the first step is taken, since no history fills up here.
+            // No history fills up here. So only the first step of a trim is taken, unless `forget` waits for a merge.
             if up.history.trim_requests().try_recv().is_ok() {
                 up.history.delete_unused();
+                if up.history.patches().has_forgotten() {
+                    // After a refused call, the engine asks again.
+                    let _ = up.history.trim(&up.engine.reader(), Time::default());
+                }
             }
         }
         let Some(job) = self.up.as_mut().and_then(|up| up.sync.take()) else { return Ok(false) };
