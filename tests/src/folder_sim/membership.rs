@@ -82,6 +82,10 @@ impl World {
         members.next_id = new.id.next();
         members.members.push(new);
         members.members.sort_by_key(|member| member.id);
+        if !self.has_witness() {
+            // The member that is replaced may be the one that a trial has elected.
+            self.elected.take_if(|id| members.get(*id).is_none());
+        }
         self.log.append(Content::Members(members))?;
         let (now, new_leader) = (self.now_us, self.leader());
         let mut hosts = self.hosts.iter_mut().filter(|_| new_leader != leader);
