@@ -239,6 +239,12 @@ mod tests {
         check(69, 20_000);
     }
 
+    /// The other server lacks an entry that the leader's hanging disk would have to read.
+    #[test]
+    fn a_leader_whose_disk_hangs_lets_the_witness_get_no_further_than_the_other_server() {
+        check(WITNESS_SEEDS + 700_997, 20_000);
+    }
+
     /// One seed is one run: the same hash twice, and another seed another one.
     #[test]
     fn a_seed_tells_the_same_story_twice() {

@@ -257,6 +257,7 @@ impl Core {
     pub(crate) fn feed_witness(&mut self) {
         let patience = self.patience();
         let next_batch = self.now.after(self.election_timeout() * BATCH_INTERVAL);
+        let is_stalled = self.is_disk_stalled();
         let RoleState::Leader(leader) = &mut self.role else { return };
         let members = self.log.members();
         if members.witness().is_none() {
@@ -285,7 +286,9 @@ impl Core {
             absent.retain(|id| members.is_voter(*id));
             feed.left_out = absent;
             feed.unshared = last;
-            feed.released = before.max(stored);
+            // The other server may only be waiting for entries that this disk fails to read. This leader is about to
+            // step down then, and a witness that was ahead of that server would refuse it its vote.
+            feed.released = before.max(if is_stalled { stored.min(self.commit) } else { stored });
         } else {
             feed.left_out.clear();
             // A new leader and new members do not wait for the batch: see `Redundancy::WitnessBehind`. Nor does a
