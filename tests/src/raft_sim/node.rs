@@ -65,6 +65,8 @@ pub(crate) struct Node {
     pub(crate) clock: Clock,
     /// So long its disk takes many times longer.
     pub(crate) slow_until: u64,
+    /// When the sync ends that its always slow disk has begun last.
+    pub(crate) slow_sync_ends: u64,
     /// So long its disk ends nothing.
     pub(crate) hangs_until: u64,
     pub(crate) up: Option<Running>,
@@ -197,6 +199,7 @@ impl Node {
             paused_until: 0,
             clock: Clock::default(),
             slow_until: 0,
+            slow_sync_ends: 0,
             hangs_until: 0,
             up: None,
             health: Health::Sound,

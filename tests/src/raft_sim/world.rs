@@ -550,6 +550,7 @@ impl World {
         match node.begin_disk()? {
             Turn::Idle => {}
             Turn::Busy if always_us > 0 && node.is_syncing() => {
+                node.slow_sync_ends = self.now + always_us;
                 self.report.tally.count(Deed::SlowVoter);
                 self.plan(sync_us + always_us, Plan::Disk(id, run));
             }
@@ -565,6 +566,10 @@ impl World {
 
     fn end_disk(&mut self, id: NodeId) -> Result<(), String> {
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
+        // `heal` hurries each disk with a further plan, which must not make a slow one quick.
+        if node.is_syncing() && self.now < node.slow_sync_ends && self.faults.slow_disk_us(id) > 0 {
+            return Ok(());
+        }
         let run = node.run;
         let (turn, batch) = node.end_disk()?;
         match turn {
