@@ -275,6 +275,9 @@ pub fn open<D: Disk + Clone>(options: Options<'_, D>) -> Result<Parts<D>, Error>
     }
     let config = Config { limits: LIMITS, ..Config::new(identity.node, identity::random_u64()?) };
     let core = Core::new(config, restored, applied.index, Time::default());
+    // After a crash during an installation, the log may end before the state, or have stale entries beyond it.
+    let is_log_outdated = applied.index > last
+        || core.term_at(applied.index).is_some_and(|term| term != applied.term);
     let logged = Logged {
         in_force: (core.members(), core.members_index()),
         committed: (core.committed_members(), core.commit()),
@@ -319,7 +322,7 @@ pub fn open<D: Disk + Clone>(options: Options<'_, D>) -> Result<Parts<D>, Error>
         tracer: options.trace,
     };
     let (mut consensus, deliveries) = Consensus::new(parts);
-    if let Some(members) = options.installed.filter(|_| applied.index > last) {
+    if let Some(members) = options.installed.filter(|_| is_log_outdated) {
         consensus.step(CoreEvent::StateInstalled { at: applied, members });
     }
     Ok(Parts {

@@ -245,6 +245,12 @@ mod tests {
         check(WITNESS_SEEDS + 700_997, 20_000);
     }
 
+    /// The node dies after it has installed a state, and its log still has stale entries beyond that.
+    #[test]
+    fn a_longer_log_gives_way_to_an_installed_state_after_a_crash() {
+        check(WITNESS_SEEDS + 702_183, 20_000);
+    }
+
     /// One seed is one run: the same hash twice, and another seed another one.
     #[test]
     fn a_seed_tells_the_same_story_twice() {

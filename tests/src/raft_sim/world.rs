@@ -665,7 +665,12 @@ impl World {
             }
         }
         let Some(node) = self.nodes.get(&id) else { return Ok(()) };
-        let ahead = node.up.as_ref().filter(|up| up.machine.at.index > up.core.last().index);
+        let is_log_outdated = |up: &&Running| {
+            let at = up.machine.at;
+            at.index > up.core.last().index
+                || up.core.term_at(at.index).is_some_and(|term| term != at.term)
+        };
+        let ahead = node.up.as_ref().filter(is_log_outdated);
         let at = ahead.map(|up| (up.machine.at, up.machine.members.clone()));
         let is_superseded = node.up.as_ref().is_some_and(|up| up.supersession.is_superseded());
         self.tell(|| format!("{id} starts"));
