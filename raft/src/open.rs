@@ -275,9 +275,7 @@ pub fn open<D: Disk + Clone>(options: Options<'_, D>) -> Result<Parts<D>, Error>
     }
     let config = Config { limits: LIMITS, ..Config::new(identity.node, identity::random_u64()?) };
     let core = Core::new(config, restored, applied.index, Time::default());
-    // After a crash during an installation, the log may end before the state, or have stale entries beyond it.
-    let is_log_outdated = applied.index > last
-        || core.term_at(applied.index).is_some_and(|term| term != applied.term);
+    let needs_reset = is_log_outdated(&core, applied);
     let logged = Logged {
         in_force: (core.members(), core.members_index()),
         committed: (core.committed_members(), core.commit()),
@@ -322,7 +320,7 @@ pub fn open<D: Disk + Clone>(options: Options<'_, D>) -> Result<Parts<D>, Error>
         tracer: options.trace,
     };
     let (mut consensus, deliveries) = Consensus::new(parts);
-    if let Some(members) = options.installed.filter(|_| is_log_outdated) {
+    if let Some(members) = options.installed.filter(|_| needs_reset) {
         consensus.step(CoreEvent::StateInstalled { at: applied, members });
     }
     Ok(Parts {
@@ -336,6 +334,13 @@ pub fn open<D: Disk + Clone>(options: Options<'_, D>) -> Result<Parts<D>, Error>
         bulk_events: bulk.events,
         me,
     })
+}
+
+/// Whether a crash has kept the log from being reset to an installed state. It then ends before that state, or has
+/// stale entries in its place.
+fn is_log_outdated(core: &Core, state: LogPosition) -> bool {
+    state.index > core.last().index
+        || core.term_at(state.index).is_some_and(|term| term != state.term)
 }
 
 /// Finishes a change of the key that was interrupted: the list of members says which key is in force.

@@ -132,8 +132,8 @@ impl Envelope {
 
 impl Core {
     /// Starts a node with what its disk holds. `applied` is the durable position of the state
-    /// machine; [`Output::committed`] continues after it. If that is beyond the end of the log (a
-    /// state was installed just before a crash), send [`CoreEvent::StateInstalled`] first.
+    /// machine; [`Output::committed`] continues after it. If the log lacks that entry (a state
+    /// was installed just before a crash), send [`CoreEvent::StateInstalled`] first.
     #[must_use]
     pub fn new(config: Config, restored: Restored, applied: Index, now: Time) -> Self {
         let Restored { hard_state, mut log } = restored;
