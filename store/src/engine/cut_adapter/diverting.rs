@@ -30,13 +30,10 @@ use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::row_view::{Actual, is_unchanged};
 use crate::engine::state::Engine;
-use crate::placed::{LocalId, Placed, Seen};
+use crate::placed::{LocalId, Placed};
 
 /// A file that cannot be placed for so long was changed by the service too, whose version stays.
 const PLACING_MS: u64 = 3_000;
-/// `fdatasync` does not store times. So after a power outage, the files that were changed so shortly before it are read
-/// again.
-const BUSY_SECS: i64 = 3_600;
 
 fn turns_cuts_on(op: &Op) -> bool {
     let Op::Service(change) = op else { return false };
@@ -175,13 +172,6 @@ impl Engine {
     /// Marks the entries that a walk has found, except those that are surely as in the last cut.
     fn divert_walk(&mut self, directory: &RelPath, looks: Vec<(Name, Stat)>) -> Result<(), Fatal> {
         let parent = self.resolve_local(directory)?;
-        // `racy.since` is about when the former run last wrote its journal of rows, so it stands for the time of the
-        // outage.
-        let outage = self.lifecycle.outage.as_ref().and(self.lifecycle.racy.since);
-        let was_busy = |seen: &Seen| {
-            outage
-                .is_some_and(|outage| outage.secs.saturating_sub(seen.stat.mtime.secs) < BUSY_SECS)
-        };
         // A *queued* write is one with direct or asynchronous I/O. It sets the file's times when it is submitted, and
         // its bytes land later without an event. Only the former run knew which files had such writes. So the first
         // scan has the files reread that were written shortly before the last cut, or after it.
@@ -203,10 +193,8 @@ impl Engine {
             let was_sent = row.as_ref().is_some_and(|(_, row)| row.base.is_some());
             let suspicion = match row.and_then(|(id, row)| Some((id, row.seen?))) {
                 _ if may_have_been_queued(&stat) => Suspicion::Written,
-                // Its times may hide a write from the end of the last run, or from before a power outage.
-                Some((id, seen)) if self.lifecycle.racy.has(id, &seen) || was_busy(&seen) => {
-                    Suspicion::Written
-                }
+                // Its times may hide a write from the end of the last run.
+                Some((id, seen)) if self.lifecycle.racy.has(id, &seen) => Suspicion::Written,
                 // The log has it, and its row knows its content; without that, equal times would prove nothing. Marking
                 // such files too would make each walk cost a survey of the whole service. A file with several names is
                 // marked by the first scan anyway: the cuts learn its names only by looking at them, and need them

@@ -44,7 +44,8 @@ impl Engine {
         // `left` has the suspects that an earlier run stored, and `since` the entry after which all changes are
         // suspect. It is `None` once a checkpoint has put all remaining suspects into `left`.
         left.into_iter().try_for_each(|id| self.mark_suspect(id))?;
-        since.map_or(Ok(()), |since| self.find_suspects(since))
+        since.map_or(Ok(()), |since| self.find_suspects(since))?;
+        self.read_own_directories_again()
     }
 
     /// Leaves a row to the end of the scan, and returns whether it has to wait. Only a row that equals its base, and

@@ -50,6 +50,8 @@ pub(in crate::engine) struct RacyFiles {
     pub(in crate::engine) since: Option<Time>,
     /// Files that were read again, or are about to be.
     pub(super) done: HashSet<LocalId>,
+    /// Files that are read again whatever their times, because a power outage may have lost those.
+    distrusted: HashSet<LocalId>,
 }
 
 impl RacyFiles {
@@ -58,10 +60,15 @@ impl RacyFiles {
         let changed_late = self.since.is_some_and(|since| seen.stat.ctime >= since);
         // Only a regular file can get other bytes in place. One that is `done` was read by this run or is known to be
         // unwritten, and reading it again could send corruption as an edit.
-        changed_late
+        (changed_late || self.distrusted.contains(&id))
             && seen.stat.kind == Kind::File
             && seen.body.is_some()
             && !self.done.contains(&id)
+    }
+
+    /// Has a file read again, however old its times are.
+    pub(in crate::engine) fn distrust_times(&mut self, id: LocalId) {
+        self.distrusted.insert(id);
     }
 
     /// This run has written a file, which has this `stat` now. A node that catches up would otherwise read back all that
@@ -75,6 +82,7 @@ impl RacyFiles {
 
     /// This run has read a file, so it is not read again.
     pub(in crate::engine) fn was_read(&mut self, id: LocalId) {
+        self.distrusted.remove(&id);
         if self.since.is_some() {
             self.done.insert(id);
         }

@@ -242,7 +242,7 @@ fn a_save_after_the_start_is_no_conflict_only_if_the_disk_came_back_with_the_ver
     }
 }
 
-/// Under systemd, a crash of the daemon looks like a power outage.
+/// If the folder's disk was mounted anew, a crash of the daemon looks like a power outage.
 #[test]
 fn a_shorter_save_after_a_crash_is_an_edit() {
     let mut fleet = send_and_cut(pair(), Journal::Kept, b"10");
@@ -421,6 +421,41 @@ fn a_writer_that_returns_from_a_power_cut_keeps_its_unsent_writes() {
         image.lose_journal(&mut site.fleet);
         leave(&site.fleet, "app/orders", b"unsent!", 0);
         assert_eq!(site.finish(way), Outcome::quiet(&["unsent!"]), "{way:?}");
+    }
+}
+
+/// Writes into a file of the stopped first host as `fdatasync` does before an outage: no time shows it.
+fn write_without_times(fleet: &mut Fleet, path: &str, bytes: &[u8]) {
+    let id = fleet.hosts[0].engine().resolve_local(&rel(path)).unwrap().unwrap();
+    leave(fleet, path, bytes, 0);
+    // The change time cannot be set back, so the row gets the new one.
+    let engine = fleet.hosts[0].engine();
+    let stat = engine.disk.folder.look(&rel(path)).known().unwrap().unwrap();
+    let mut row = engine.row(id).unwrap().unwrap();
+    row.seen = row.seen.map(|seen| seen.with_stat(stat));
+    engine.set_row(id, Some(&row)).unwrap();
+    fleet.checkpoint(0);
+    cut_power(fleet, 0);
+    // The file has rested for days.
+    shift_journals(&fleet.hosts[0], 3 * 24 * 3_600);
+}
+
+#[test]
+fn a_writer_that_returns_from_a_power_cut_sends_a_write_to_a_file_that_had_rested() {
+    for size in [5, 80_000] {
+        let (first, later) = (vec![1; size], vec![2; size]);
+        let mut site = Site::new();
+        fs::write(site.fleet.hosts[0].path("app/rested"), &first).unwrap();
+        site.commit("next");
+        write_without_times(&mut site.fleet, "app/rested", &later);
+        assert_eq!(site.finish(Way::Log), Outcome::quiet(&[b"next".as_slice(), &later]));
+
+        let mut without_cuts = pair();
+        claim(&mut without_cuts, 0);
+        fs::write(without_cuts.hosts[0].path("app/rested"), &first).unwrap();
+        without_cuts.converge();
+        write_without_times(&mut without_cuts, "app/rested", &later);
+        assert_eq!(start(&mut without_cuts), Outcome::quiet(&[&later]));
     }
 }
 

@@ -1,8 +1,8 @@
-//! Finds the files of a disk that is behind the log, although this host wrote them: after it lost a turn, or came back
-//! with less than it had sent. `put_back` sets them aside.
+//! Finds the files of a disk that differs from the log, although this host wrote them: after it lost a turn, or came
+//! back with less than it had sent, or with more. `put_back` sets aside those that it may not send.
 
 use pickbox_types::name::RelPath;
-use pickbox_types::record::Body;
+use pickbox_types::record::{Body, FileId};
 
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::fatal::Fatal;
@@ -63,17 +63,45 @@ impl Engine {
         if self.is_live() {
             self.ask_watch(WatchRequest::Rescan(directory.clone()));
         }
-        // Only an outage leaves new bytes under old times. They can be in any file, however long it had rested.
-        let top = self.resolve_local(directory)?.filter(|_| self.lifecycle.outage.is_some());
-        let Some(top) = top else { return Ok(()) };
-        for id in self.rows().below(top, usize::MAX / 2)?.unwrap_or_default() {
-            let row = self.row(id)?.filter(|row| row.content().is_some());
-            if let Some(base) = row.and_then(|row| row.base) {
-                self.mark_suspect(base.id)?;
-                self.settle(id)?;
+        for (id, file) in self.files_with_unproven_bytes(directory)? {
+            self.mark_suspect(file)?;
+            self.settle(id)?;
+        }
+        Ok(())
+    }
+
+    /// Has all files read that this host was the writer of when its power failed, so that it sends each write that it
+    /// had stored.
+    pub(in crate::engine) fn read_own_directories_again(&mut self) -> Result<(), Fatal> {
+        for directory in self.writers.own.clone() {
+            for (id, file) in self.files_with_unproven_bytes(&directory)? {
+                if self.cuts.covers(&directory) {
+                    // The next cut reads a suspect, and takes what the disk has. The outage stays open until then, so
+                    // a restart forgets none of them, and the history keeps the cut before.
+                    self.mark_suspect(file)?;
+                } else {
+                    // Here other bytes in a suspect would be undone as damage.
+                    self.lifecycle.racy.distrust_times(id);
+                }
             }
         }
         Ok(())
+    }
+
+    /// The files of the log in a directory whose rows may not name their bytes. `fdatasync` stores no times, so an
+    /// outage can leave new bytes under old times in any file, however long it had rested. Nothing else does that.
+    fn files_with_unproven_bytes(
+        &mut self,
+        directory: &RelPath,
+    ) -> Result<Vec<(LocalId, FileId)>, Fatal> {
+        let top = self.resolve_local(directory)?.filter(|_| self.lifecycle.outage.is_some());
+        let Some(top) = top else { return Ok(Vec::new()) };
+        let mut files = Vec::new();
+        for id in self.rows().below(top, usize::MAX / 2)?.unwrap_or_default() {
+            let row = self.row(id)?.filter(|row| row.content().is_some());
+            files.extend(row.and_then(|row| row.base).map(|base| (id, base.id)));
+        }
+        Ok(files)
     }
 
     /// Whether a row is a file or a symlink in the directory of a lost turn. A directory has no data of its own.
