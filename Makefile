@@ -28,8 +28,8 @@ CHANGES ?= 500
 CASES ?=
 # 1: `make lone` kills daemons meanwhile.
 KILLS ?= 0
-# The released commits that `make test-upgrade` starts from, oldest first, and how often it upgrades and goes back.
-FROM ?= 9fa7bc2 ab6a817 030526e 5a7a675 b27f6bd c873e46 e22b72f
+# The released commit that `make test-upgrade` starts from, and how often it upgrades and goes back.
+FROM ?= e22b72f
 RUNS ?= 1
 # 1: it also upgrades this version to one with a further level, which takes another build.
 NEXT_LEVEL ?= 1
@@ -190,7 +190,7 @@ planted: ## put known bugs into a copy, one at a time, and check that the tests 
 	tests/planted/run $(T)
 
 ##@ Tests with real daemons
-.PHONY: test-cluster test-fsx test-mounts test-names test-snapshot test-nginx test-releases test-upgrade test-former
+.PHONY: test-cluster test-fsx test-mounts test-names test-snapshot test-nginx test-releases test-upgrade
 
 test-cluster: $(BUILT) ## run the tests with real daemons (T=part-of-a-name HOSTS=netns); with N other than 3, one short test
 	$(TESTED) NODES=$(N) HOSTS=$(HOSTS) \
@@ -222,13 +222,10 @@ test-releases: $(BUILT) ## deploy releases to a mirror while nginx serves it (RE
 	$(TESTED) RELEASES=$(or $(RELEASES),100) \
 	  $(CLUSTER_TESTS) --test-threads=$(JOBS) no_request_fails
 
-test-upgrade: $(BUILT) ## upgrade a cluster of each release node by node, and go back (FROM=COMMIT RUNS=1 SEED=1)
-	set -e; FORMER=; for commit in $(FROM); do FORMER+=$${FORMER:+:}$$(scripts/build-release $$commit); done; \
+test-upgrade: $(BUILT) ## upgrade a cluster of the latest release node by node, and go back (FROM=COMMIT RUNS=1 SEED=1)
+	set -e; FORMER=$$(scripts/build-release $(FROM)); \
 	  NEXT=$(if $(filter 1,$(NEXT_LEVEL)),$$(scripts/build-next)); export FORMER NEXT; \
 	  $(TESTED) RUNS=$(RUNS) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin upgrade
-
-test-former: $(BUILT) ## run the cluster tests of 0.6.0 (or an earlier FROM=COMMIT), whole, against these programs (T=part-of-a-name HOSTS=netns)
-	$(TESTED) NODES=3 HOSTS=$(HOSTS) scripts/test-former $(lastword $(filter-out e22b72f,$(FROM))) --test-threads=$(JOBS) $(T)
 
 ##@ Long runs with real daemons
 .PHONY: hammer lone recorder bank drill linearize year
@@ -266,7 +263,7 @@ year: $(BUILT) ## root: a compressed year of a small site, with a checked backup
 .PHONY: test-hosts test-package test-rpm test-containers test-manual test-wordpress test-wordpress-balanced test-service test-gitea test-applications test-package-managers test-receiver-cuts test-arm64 test-kernel
 
 test-hosts: $(if $(PACKAGE),,build) ## test upgrading from the latest release (or FROM=COMMIT) and `pickbox setup` on three Debian containers; needs root
-	former=$$(scripts/build-release $(lastword $(FROM))) && tests/system/hosts "$(DEB)" "$${former%/*}" $(dir $(BIN))package
+	former=$$(scripts/build-release $(FROM)) && tests/system/hosts "$(DEB)" "$${former%/*}" $(dir $(BIN))package
 
 test-package: test-hosts ## install, boot, upgrade, remove and purge the package in Debian containers; needs root
 	tests/system/package "$(DEB)" $(dir $(BIN))package
@@ -299,7 +296,7 @@ test-witness: $(if $(PACKAGE)$(PROGRAMS),,build) ## set up two servers and a wit
 
 .PHONY: test-going-back
 test-going-back: $(if $(PACKAGE),,build) ## upgrade Debian containers with a service, a hook and a mirror from the latest release (or FROM=COMMIT), and go back; needs root
-	former=$$(scripts/build-release $(lastword $(FROM))) && tests/system/going-back "$(DEB)" "$${former%/*}" $(dir $(BIN))going-back
+	former=$$(scripts/build-release $(FROM)) && tests/system/going-back "$(DEB)" "$${former%/*}" $(dir $(BIN))going-back
 
 .PHONY: test-replace
 test-replace: $(if $(PACKAGE),,build) ## add, replace and restore Debian containers with nginx, an alert and a service from a saved setup; needs root

@@ -10,6 +10,49 @@ create_user_and_folder() {
   fi
 }
 
+# This runs before an upgrade, with the former programs. The new daemon replicates nothing below level 12, so it would
+# end a running service. And it does not know the supervisors of releases before 0.7.0.
+refuse_beside_old_services() {
+  for process in $(supervisors); do
+    # Root runs no program that another account may have chosen.
+    program=pickbox
+    if grep -qs '^Uid:[[:space:]]0[[:space:]]' "$process/status"; then program=$process/exe; fi
+    case $("$program" --version 2>/dev/null) in
+      'pickbox 0.'[1-6].*) refuse_upgrade "a service runs under a \`pickbox own\` from before 0.7.0" ;;
+    esac
+    if folder_statuses | grep -Eq '"level": *([0-9]|1[01])[^0-9]'; then
+      refuse_upgrade "a service runs, and the cluster still has the format of a release before 0.7.0"
+    fi
+  done
+}
+
+# The directories in /proc of the processes of `pickbox own`, without those in containers.
+supervisors() {
+  grep -lszx own /proc/[0-9]*/cmdline | while read -r command_line; do
+    process=$(dirname "$command_line")
+    if grep -qsx pickbox "$process/comm" && [ "$(readlink "$process/ns/pid")" = "$(readlink /proc/self/ns/pid)" ]; then
+      echo "$process"
+    fi
+  done
+}
+
+folder_statuses() {
+  timeout 20 pickbox status --json 2>/dev/null || true
+  sed -n 's/^data-dir *= *"\(.*\)"$/\1/p' /etc/pickbox/*.toml 2>/dev/null | while read -r folder; do
+    timeout 20 pickbox status --json --folder "$folder" 2>/dev/null || true
+  done
+}
+
+refuse_upgrade() {
+  cat >&2 <<END
+pickbox: nothing was installed, because $1.
+Stop the services on each host, the standbys first: systemctl stop 'pickbox-own@*'
+Then install this package on all hosts, run \`pickbox finish-upgrade\` for each folder, and start those units again.
+See "From a release before 0.7.0" in docs/reference/upgrading.md of the new version.
+END
+  exit 1
+}
+
 # All settings of inotify, in their order: those of the administrator still win.
 raise_inotify_limits() {
   PATH=/usr/lib/systemd:/lib/systemd systemd-sysctl --prefix=/fs/inotify 2>/dev/null || true

@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [shipped, upgrade, former-6, former-5, former-4, going-back, simulators, new-seeds, properties, planted, long-runs, drill, real-apps, two-servers, packages, emulated, hosts, services, sites]
+        job: [shipped, upgrade,  going-back, simulators, new-seeds, properties, planted, long-runs, drill, real-apps, two-servers, packages, emulated, hosts, services, sites]
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:

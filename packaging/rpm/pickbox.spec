@@ -24,6 +24,13 @@ Removing it stops and disables the services, and keeps folders, state and settin
 %install
 cp -a "%{pickbox_root}/." "%{buildroot}"
 
+%pre
+#STEPS#
+
+if [ "$1" -gt 1 ]; then
+  refuse_beside_old_services
+fi
+
 %post
 #STEPS#
 

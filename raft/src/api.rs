@@ -17,7 +17,7 @@ use pickbox_raft_core::members::{JoinToken, Member, Members};
 use pickbox_raft_core::{Redundancy, Unfitness};
 use pickbox_support::histogram::Histogram;
 
-use crate::net::{Protocol, Runs};
+use crate::net::Runs;
 
 /// A request of the state machine to the log.
 #[derive(Debug)]
@@ -72,9 +72,6 @@ pub enum Command {
         /// Receives the answer: the new leader.
         reply: Sender<Result<NodeId, TransferFailure>>,
     },
-    /// Refuse older protocols with all members; see
-    /// [`Handle::require_protocol`](crate::Handle::require_protocol).
-    RequireProtocol(Protocol),
     /// Whether the disk of this witness is full. The leader learns that.
     DiskFull(bool),
     /// Report the status; answered at once, even without a leader.

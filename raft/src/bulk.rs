@@ -27,7 +27,6 @@ use crate::net::frame::{Frame, FrameKind, Parser};
 use crate::net::hello::{LocalNode, Purpose};
 use crate::net::link::{Context, LinkChange, Tokens};
 use crate::net::links::Links;
-use crate::net::protocol::Protocol;
 use crate::net::stream::Stream;
 use crate::net::trust::Trust;
 use crate::net::waker::Waker;
@@ -103,12 +102,6 @@ pub struct BulkHandle {
 }
 
 impl BulkHandle {
-    /// The protocol that a connected peer speaks.
-    #[must_use]
-    pub fn protocol(&self, of: NodeId) -> Option<Protocol> {
-        self.queues.lock().by_peer.get(&of)?.protocol
-    }
-
     /// Checks whether a message can be sent now.
     ///
     /// # Errors
@@ -184,8 +177,6 @@ pub struct Bulk {
     me: LocalNode,
     keys: KeyRing,
     trust: Arc<Trust>,
-    /// The oldest protocol that is accepted.
-    oldest: Protocol,
     queues: SharedBulkQueues,
     links: Links,
     readers: BTreeMap<Token, BulkReader>,
@@ -230,7 +221,6 @@ impl Bulk {
             me,
             keys,
             trust: Arc::default(),
-            oldest: Protocol::OLDEST,
             queues: queues.clone(),
             links: Links::new(Purpose::Bulk, OUTBOX_BYTES_MAX),
             readers: BTreeMap::new(),
@@ -319,7 +309,6 @@ impl Bulk {
         queues.arrivals.is_empty()
             && queues.heard.is_empty()
             && queues.trust.is_none()
-            && queues.oldest.is_none()
             && !queues.stop
             && queues.by_peer.iter().all(waits)
             && !self.links.wants_flush()
@@ -328,7 +317,7 @@ impl Bulk {
     fn take_requests(&mut self) -> Option<End> {
         let mut queues = self.queues.lock();
         let (trust, arrivals) = (queues.trust.take(), std::mem::take(&mut queues.arrivals));
-        let (oldest, stop) = (queues.oldest.take(), queues.stop);
+        let stop = queues.stop;
         let heard = std::mem::take(&mut queues.heard);
         drop(queues);
         if stop {
@@ -336,9 +325,6 @@ impl Bulk {
         }
         if let Some(trust) = trust {
             self.set_trust(trust);
-        }
-        if let Some(oldest) = oldest {
-            self.require(oldest);
         }
         for peer in heard {
             if let Some(link) = self.links.get_mut(peer) {
@@ -362,20 +348,10 @@ impl Bulk {
         self.notices.retain(|id, notice| notice.is_reported || links.address(*id).is_some());
     }
 
-    /// Refuses all protocols older than this one.
-    fn require(&mut self, oldest: Protocol) {
-        self.oldest = oldest;
-        let (links, mut cx) = self.links_and_context();
-        let changes = links.require(&mut cx);
-        self.note(&changes);
-        let is_spoken = |reader: &BulkReader| reader.stream.agreed() >= Some(oldest);
-        self.keep(is_spoken, "the peer's protocol version is too old");
-    }
-
     fn adopt(&mut self, arrival: IncomingBulk) {
         let IncomingBulk { hello, key, mut stream, parser } = arrival;
         // The member may have been removed since the consensus thread accepted the connection.
-        if !self.trust.is_key_of(key, hello.from) || stream.agreed() < Some(self.oldest) {
+        if !self.trust.is_key_of(key, hello.from) {
             return;
         }
         let (links, mut cx) = self.links_and_context();
@@ -487,12 +463,7 @@ impl Bulk {
                 };
                 self.notices.insert(id, next);
                 if next.is_reported && !notice.is_reported {
-                    let reader = self.readers.values().find(|reader| reader.from == id);
-                    let protocol = reader.and_then(|reader| reader.stream.agreed());
-                    self.queues
-                        .lock()
-                        .by_peer
-                        .insert(id, PeerQueue { protocol, ..PeerQueue::default() });
+                    self.queues.lock().by_peer.insert(id, PeerQueue::default());
                 }
                 if self.deliver(event, 0).is_some() {
                     return Some(End::Asked);
@@ -631,8 +602,8 @@ impl Bulk {
 
     fn links_and_context(&mut self) -> (&mut Links, Context<'_>) {
         let (registry, tokens, keys) = (self.poll.registry(), &mut self.tokens, &self.keys);
-        let (me, oldest, now) = (&self.me, self.oldest, clock::now());
-        (&mut self.links, Context { registry, tokens, me, keys, oldest, now })
+        let (me, now) = (&self.me, clock::now());
+        (&mut self.links, Context { registry, tokens, me, keys, now })
     }
 }
 

@@ -48,19 +48,3 @@ mod securing;
 pub mod sqlite;
 pub mod state_file;
 pub mod syncer;
-
-// Programs that were written against a released file client name its types by these paths. Pickbox's own code imports
-// from the crate that defines a thing.
-pub use pickbox_fs as folder;
-pub use pickbox_fs::lease;
-pub use pickbox_types::{
-    access_list, breaker, bytes, content_id, counters, cut_part, cuts, data_loss, digest,
-    directory_time, files, git_index, hasher, history_rows, history_status, ignored, interim,
-    kept_cuts, links, locks, name, node_status, observation, once, op, owner, past, pattern,
-    reconcile, record, reftable, requests, restoring, rules, scrub, series, services, sessions,
-    snapshots, status, thinning, time, transfers, why, writers, xattr, zones,
-};
-pub use pickbox_types::{
-    alarm, alert_board, brake, forget, hook_roster, hook_status, json_path, mirror_contact,
-    mirror_status, mirrors, problem_kind, service_lag, turnover,
-};

@@ -87,10 +87,10 @@ pub fn run(options: &Options) -> Report {
     cluster.await_agreement();
     let mut service = None;
     if *beginning == Beginning::Release {
-        service = Service::start(&cluster, former, levels(&cluster).level);
+        service = Service::start(&cluster, former);
         // The way back must work after this version has made conflict copies, too.
         restart_all(&mut cluster, next);
-        behaviour::is_as_released(&cluster, levels(&cluster).level);
+        behaviour::is_as_released(&cluster);
         restart_all(&mut cluster, former);
     }
     let progress = Progress::default();

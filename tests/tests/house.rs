@@ -845,26 +845,6 @@ mod tests {
         }
     }
 
-    /// `pickbox-store` re-exports these only for programs that use the released file client.
-    #[test]
-    fn modules_of_other_crates_are_not_imported_through_the_store() {
-        let lib = code(&read("store/src/lib.rs")).concat();
-        let (_, reexports) = lib.split_once("pub use").unwrap();
-        let names: Vec<_> = reexports.split(|char| !joins_char(char)).collect();
-        assert!(names.contains(&"folder") && names.contains(&"reconcile"), "{names:?}");
-        for room in ROOMS {
-            let prefix = if room == "store" { "crate::" } else { "pickbox_store::" };
-            for path in production(room) {
-                for line in code(&read(&path)) {
-                    for rest in line.split(prefix).skip(1) {
-                        let module = rest.split(|char| !joins_char(char)).next().unwrap();
-                        assert!(module.is_empty() || !names.contains(&module), "{path}: {line}");
-                    }
-                }
-            }
-        }
-    }
-
     /// Source: one audited module of unsafe code, tests included.
     #[test]
     fn unsafe_code_is_in_the_lease_probe_only() {

@@ -6,10 +6,6 @@ use std::path::{Path, PathBuf};
 
 use pickbox_tests::sources::{ROOMS, files, read, root};
 
-/// Places that released programs, units and packages name. A cluster prints them until all its hosts are upgraded.
-const RELEASED: [&str; 3] =
-    ["docs/hosts.md#if-its-state-was-deleted", "docs/operations.md", "docs/settings.md"];
-
 /// All pages of the repository.
 fn pages() -> Vec<PathBuf> {
     let paths = files("").into_iter().map(|path| root().join(path));
@@ -83,7 +79,4 @@ fn every_page_that_a_program_or_a_package_names_is_there() {
     }
     assert!(dead.is_empty(), "{}", dead.join("\n"));
     assert!(count > 20, "{count} pages are named: are these all sources?");
-    for page in RELEASED {
-        assert!(leads_somewhere(&top, page), "{page}, which a release names, is gone");
-    }
 }

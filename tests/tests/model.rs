@@ -25,7 +25,7 @@ mod tests {
     use pickbox_raft_core::members::{Member, MemberRole, Members};
     use pickbox_raft_core::message::{Ballot, Body, Message};
     use pickbox_raft_core::time::Time;
-    use pickbox_raft_core::{Config, Core, Event, Output, PreVote, Redundancy, Restored};
+    use pickbox_raft_core::{Config, Core, CoreEvent, Output, PreVote, Redundancy, Restored};
     use stateright::{Checker, HasDiscoveries, Model, Property};
 
     const NODES: usize = 3;
@@ -305,7 +305,7 @@ mod tests {
 
     impl State {
         /// Lets a node take an event; `None` when that changes nothing.
-        fn step(&self, node: usize, late: u64, event: Event) -> Option<Self> {
+        fn step(&self, node: usize, late: u64, event: CoreEvent) -> Option<Self> {
             let mut host = Host::clone(&self.hosts[node]);
             host.now += late;
             let mut out = Output::default();
@@ -313,7 +313,7 @@ mod tests {
             host.core.step(Time::from_micros(host.now), event, &mut out);
             // Only a cluster with a witness decides by what is placed.
             if let Some(entry) = out.committed.last().filter(|_| self.has_witness()) {
-                let applied = Event::Applied { applied: entry.index, placed: entry.index };
+                let applied = CoreEvent::Applied { applied: entry.index, placed: entry.index };
                 host.core.step(Time::from_micros(host.now), applied, &mut out);
             }
             let mut hard_state = host.hard_state;
@@ -442,7 +442,7 @@ mod tests {
             let io = host.io;
             let mut next = self.clone();
             next.hosts[node] = Arc::new(host.digested());
-            let woken = next.step(node, 0, Event::Durable(io));
+            let woken = next.step(node, 0, CoreEvent::Durable(io));
             woken.or(Some(next))
         }
     }
@@ -453,7 +453,7 @@ mod tests {
             self.hosts[WITNESS].core.id().is_witness()
         }
 
-        fn after(self, node: usize, late: u64, event: Event) -> Self {
+        fn after(self, node: usize, late: u64, event: CoreEvent) -> Self {
             self.step(node, late, event).unwrap_or(self)
         }
 
@@ -466,11 +466,11 @@ mod tests {
         }
 
         fn beat(self, leader: usize, peer: usize) -> Self {
-            let mut next = self.after(leader, 0, Event::Tick);
+            let mut next = self.after(leader, 0, CoreEvent::Tick);
             for node in [peer, leader] {
                 for sent in next.take_beats().iter().filter(|sent| receiver(&sent.message) == node)
                 {
-                    next = next.after(node, 0, Event::Message(sent.message.clone()));
+                    next = next.after(node, 0, CoreEvent::Message(sent.message.clone()));
                 }
             }
             next
@@ -480,13 +480,13 @@ mod tests {
         fn until(mut self, is_wanted: impl Fn(&Core) -> bool) -> Self {
             while !is_wanted(&self.hosts[0].core) {
                 let message = self.sent.remove(0).message.clone();
-                self = self.after(receiver(&message), 0, Event::Message(message)).all_synced();
+                self = self.after(receiver(&message), 0, CoreEvent::Message(message)).all_synced();
             }
             self.sent.retain(|sent| matches!(sent.message.body, Body::Append { .. }));
             self
         }
 
-        fn mishap(&self, node: usize, late: u64, event: Event) -> Option<Self> {
+        fn mishap(&self, node: usize, late: u64, event: CoreEvent) -> Option<Self> {
             let mut next = self.step(node, late, event)?;
             next.take_beats();
             next.mishaps += 1;
@@ -527,17 +527,18 @@ mod tests {
         fn go_on(mut self, gone: Option<usize>) -> Outcome {
             if let Some(id) = gone.map(|gone| self.hosts[gone].core.id()) {
                 for node in rest(gone) {
-                    self = self.after(node, 0, Event::Unreachable(id));
+                    self = self.after(node, 0, CoreEvent::Unreachable(id));
                 }
             }
             self = self.exchange(gone);
             for server in (0..WITNESS).cycle().take(TURNS).filter(|node| Some(*node) != gone) {
                 let host = &self.hosts[server];
                 let late = host.core.deadline().as_micros().saturating_sub(host.now);
-                self = self.after(server, late, Event::Tick).exchange(gone);
+                self = self.after(server, late, CoreEvent::Tick).exchange(gone);
                 let before = self.hosts[server].last();
-                self =
-                    self.after(server, 0, Event::Propose(proposal(server, u8::MAX))).exchange(gone);
+                self = self
+                    .after(server, 0, CoreEvent::Propose(proposal(server, u8::MAX)))
+                    .exchange(gone);
                 if self.wrong.is_some() {
                     return Outcome::Breaks;
                 }
@@ -565,7 +566,7 @@ mod tests {
                     let follows = self.hosts[node].core.role() == RoleName::Follower;
                     let late = u64::from(follows && matches!(message.body, Body::Vote { .. }));
                     if Some(node) != gone {
-                        self = self.after(node, late, Event::Message(message.clone()));
+                        self = self.after(node, late, CoreEvent::Message(message.clone()));
                     }
                 }
             }
@@ -699,18 +700,18 @@ mod tests {
                 Action::Timeout(node) => {
                     let host = &state.hosts[node];
                     let late = host.core.deadline().as_micros().saturating_sub(host.now);
-                    state.step(node, late, Event::Tick)
+                    state.step(node, late, CoreEvent::Tick)
                 }
                 Action::Deliver(place) | Action::DeliverLate(place) => {
                     let late = u64::from(matches!(action, Action::DeliverLate(_)));
                     let message = &state.sent[place].message;
-                    state.step(receiver(message), late, Event::Message(message.clone()))
+                    state.step(receiver(message), late, CoreEvent::Message(message.clone()))
                 }
                 Action::Sync(node) => state.sync(node),
                 Action::Crash(node) => Some(state.crash(node, self)),
                 Action::Propose(node) => {
                     let proposal = proposal(node, state.proposals);
-                    let mut next = state.step(node, 0, Event::Propose(proposal))?;
+                    let mut next = state.step(node, 0, CoreEvent::Propose(proposal))?;
                     next.proposals += 1;
                     Some(next)
                 }
@@ -718,20 +719,21 @@ mod tests {
                     let change =
                         Change::Remove(id_of(node_of(NodeId::new(self.removes?)), self.third));
                     let request = ChangeId(1);
-                    let mut next = state.step(node, 0, Event::ChangeMembers { request, change })?;
+                    let mut next =
+                        state.step(node, 0, CoreEvent::ChangeMembers { request, change })?;
                     // A refusal leaves no trace in the log; then it may be asked for again.
                     next.removes = next.hosts[node].last() > state.hosts[node].last();
                     Some(next)
                 }
                 Action::Beat { leader, peer } => Some(state.clone().beat(leader, peer)),
                 Action::Disconnect(node) => {
-                    state.mishap(node, 0, Event::Unreachable(id_of(1 - node, self.third)))
+                    state.mishap(node, 0, CoreEvent::Unreachable(id_of(1 - node, self.third)))
                 }
                 // A tick would show the leader that it was suspended, and it would forgive the silence.
                 Action::Wait(node) => {
-                    state.mishap(node, PATIENCE_US, Event::RoundTrip(Duration::ZERO))
+                    state.mishap(node, PATIENCE_US, CoreEvent::RoundTrip(Duration::ZERO))
                 }
-                Action::Batch(node) => state.mishap(node, BATCH_US, Event::Tick),
+                Action::Batch(node) => state.mishap(node, BATCH_US, CoreEvent::Tick),
                 Action::Restore(_) if self.image == Image::Unnoticed => {
                     Some(state.restore_witness(self))
                 }

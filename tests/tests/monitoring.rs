@@ -55,7 +55,7 @@ mod tests {
     fn each_kind_of_problem_is_explained_and_the_alerts_name_no_other() {
         let (alerts, manual) =
             (read("packaging/monitoring/alerts.yml"), read("docs/reference/problems.md"));
-        for kind in ProblemKind::ALL.iter().filter(|kind| **kind != ProblemKind::Unstated) {
+        for kind in ProblemKind::ALL {
             assert!(manual.contains(&format!("`{}`", kind.word())), "{kind:?}");
         }
         let after = |start: &str| -> BTreeSet<&str> {

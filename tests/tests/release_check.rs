@@ -1,4 +1,4 @@
-//! The check of a release has every test, resumes, and judges the tests of earlier releases strictly.
+//! The check of a release has every test, and resumes.
 
 #[cfg(test)]
 mod tests {
@@ -190,45 +190,5 @@ mod tests {
         check(0, "abc", ["passed"; 3]);
         fs::write(top.join("uncommitted"), "").unwrap();
         check(1, "abc", ["passed"; 3]);
-    }
-
-    #[test]
-    fn an_entry_excuses_one_assertion_of_a_former_test_and_nothing_else() {
-        let top = tempfile::tempdir().unwrap();
-        let entry =
-            "test: locks::old\nassertion: tests/locks.rs:22 hold\ncorrected: it was wrong\n";
-        let failed = |place: &str, message: &str| {
-            format!(
-                "test locks::old ... FAILED\n---- locks::old stdout ----\n\
-                 thread 'locks::old' (7) panicked at {place}:5:\n{message}\n"
-            )
-        };
-        for (list, run, code) in [
-            (entry, failed("tests/locks.rs:22", "no hold"), 0),
-            (entry, failed("tests/locks.rs:22", "no daemon"), 1),
-            (entry, failed("tests/locks.rs:220", "no hold"), 1),
-            (entry, "test locks::old ... ok\n".to_owned(), 1),
-            (entry, "test locks::other ... ok\n".to_owned(), 1),
-            ("", failed("tests/locks.rs:22", "no hold"), 1),
-            ("locks::old: reworded\n", failed("tests/locks.rs:22", "no hold"), 1),
-            ("", "test locks::old ... ok\n".to_owned(), 0),
-        ] {
-            fs::write(top.path().join("list"), list).unwrap();
-            fs::write(top.path().join("run"), &run).unwrap();
-            let judge = root().join("scripts/judge-former");
-            let (found, text) =
-                output(top.path(), &[judge.to_str().unwrap(), "list", "run", "all"]);
-            assert_eq!(found, code, "{list}{run}{text}");
-        }
-    }
-
-    #[test]
-    fn no_entry_excuses_a_rewording() {
-        for path in files("tests/former").iter().filter(|it| it.contains(".txt")) {
-            assert!(
-                !read(path).contains("reworded"),
-                "{path}: put the phrase into its .words file"
-            );
-        }
     }
 }

@@ -55,8 +55,6 @@ pub(crate) struct FileSession {
     watch: Option<WatchPosition>,
     /// Drafts that the node has to drop.
     dropped: Vec<DraftId>,
-    /// Whether the client has sent `SESSION`, and no request since.
-    is_opening: bool,
 }
 
 #[derive(Debug)]
@@ -87,11 +85,6 @@ enum Task {
     List,
     History,
     Past,
-    /// `LOCAL SNAPSHOT LIST` as the first request of a session, whose answer gives pins the kind `held`.
-    ///
-    /// That is how `held`, `approve` and `reject` of 0.5.0 look for pins, which they know only by that kind. Clients of
-    /// 0.4.0 fail on it, but `restore` and `undo` of that release ask later. Clients from 0.6.0 on read both forms.
-    OpeningSnapshots,
     /// A change with its contents, or with this draft.
     Change(Option<DraftId>),
     Lock,
@@ -187,21 +180,9 @@ impl FileSession {
         self.dropped
     }
 
-    /// Notes that the client has sent `SESSION`.
-    pub(crate) fn open_session(&mut self) {
-        self.is_opening = true;
-    }
-
     /// Starts a request. `handles_left` is how many more handles the server may have in all.
     pub(crate) fn begin(&mut self, command: FileCommand, handles_left: usize) -> Next {
-        let is_first = std::mem::take(&mut self.is_opening);
         match command {
-            FileCommand::Past { query: PastQuery::Snapshots, freshness: Freshness::Local }
-                if is_first =>
-            {
-                let query = FileQuery::Past(PastQuery::Snapshots);
-                self.ask(Task::OpeningSnapshots, query, Freshness::Local)
-            }
             FileCommand::Open { path, mode, create, exclusive, freshness } => {
                 if self.handles.len() >= HANDLES_MAX || handles_left == 0 {
                     return send_refusal(&Refusal::new(
@@ -330,9 +311,6 @@ impl FileSession {
                 back_to_ms,
             }),
             (Task::Past, Reply::File(FileAnswer::Past(answer))) => send_past(answer),
-            (Task::OpeningSnapshots, Reply::File(FileAnswer::Past(PastAnswer::Snapshots(set)))) => {
-                send_json(&SnapshotsReport::from(SnapshotList::from(set)).with_held_kind())
-            }
             (Task::Change(_), Reply::File(FileAnswer::Done(index))) => send_index(index),
             (Task::Lock, Reply::File(FileAnswer::Locks(locks))) => send_locks(&locks),
             (Task::Lock, Reply::File(FileAnswer::Locked { token })) => {

@@ -126,6 +126,11 @@ pub(crate) fn refusal(reason: RuleRefusal) -> Refusal {
             Code::Conflict,
             format!("this directory cannot fail over with its service, because {why}"),
         ),
+        RuleRefusal::FormerDefaults => Refusal::new(
+            Code::Unsupported,
+            "a service cannot have the behaviour of an earlier release any more. To do without cuts, pass --no-cuts \
+             to `pickbox service add` or `pickbox own`",
+        ),
         RuleRefusal::ServiceStopped => Refusal::new(
             Code::Blocked,
             "the service is not to run now: `pickbox service list` shows its state",

@@ -8,6 +8,7 @@ use pickbox_support::terminal::{escaped, shell_word};
 use pickbox_types::mirror_status::MirrorStatus;
 use pickbox_types::name::RelPath;
 use pickbox_types::owner::AccountMapping;
+use pickbox_types::problem_kind::ProblemKind;
 use pickbox_types::scrub::ScrubReport;
 use pickbox_types::status::Hindered;
 use serde::{Deserialize, Serialize};
@@ -343,6 +344,8 @@ impl StatusReport {
                  election is in progress"
                     .to_owned(),
             )
+        } else if self.reasons.iter().any(|it| it.kind == ProblemKind::UpgradeUnfinished) {
+            Some("the upgrade is not finished: run `pickbox finish-upgrade`".to_owned())
         } else if !self.is_live {
             Some(
                 "the daemon is starting: it is catching up with the cluster and scanning its folder"

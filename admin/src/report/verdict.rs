@@ -91,19 +91,6 @@ impl StatusReport {
             self.verdict
         }
     }
-
-    /// The report with a kind for each problem, also if it comes from a daemon up to 0.3.0.
-    #[must_use]
-    pub fn with_kinds(self) -> Self {
-        let Some(first) = self.reasons.first().filter(|it| it.kind == ProblemKind::Unstated) else {
-            return self;
-        };
-        // Such a mirror lists its own problem, if it has one, and then one for each failing hook.
-        let hooks = self.nodes.iter().flat_map(NodeReport::hooks).filter(|it| it.is_failing());
-        let has_own = self.role == Role::Mirror && self.reasons.len() > hooks.count();
-        let own = has_own.then(|| Problem { kind: ProblemKind::MirrorFailing, ..first.clone() });
-        self.judged_with(Vec::from_iter(own))
-    }
 }
 
 #[cfg(test)]
@@ -160,7 +147,9 @@ mod tests {
 
     #[test]
     fn trouble_of_any_node_is_everybodys() {
-        let (verdict, why) = with_third(|third| third.alarms.push("look at the fan".to_owned()));
+        let (verdict, why) = with_third(|third| {
+            third.typed_alarms.push(Alarm::new(ProblemKind::Other, "look at the fan"));
+        });
         assert_eq!((verdict, why.as_str()), (ClusterVerdict::Degraded, "node3: look at the fan"));
         let disk = DiskSpace { free_bytes: 100 << 20, total_bytes: 100 << 30 };
         let (verdict, why) = with_third(|third| third.disk = Some(disk));
@@ -208,16 +197,6 @@ mod tests {
         assert!(text.contains("--join 127.0.0.1:8001 --rejoin"), "{text}");
         assert!(!text.contains("node1") && !text.contains("node2"), "{text}");
         assert_eq!(report.unready(), Some(report.reasons[0].text.clone()));
-    }
-
-    #[test]
-    fn the_problems_in_the_report_of_a_released_daemon_get_their_kinds() {
-        let reasons = serde_json::from_str(r#"[{"node_id":"node1","text":"a"}]"#).unwrap();
-        let mut report = StatusReport { reasons, ..healthy() };
-        report.nodes[2].reached = Reached::No;
-        assert_eq!(ids(&report.clone().with_kinds()), ["unreachable,member=node3"]);
-        report.role = Role::Mirror;
-        assert_eq!(ids(&report.with_kinds()), ["mirror-failing,mirror=node1"]);
     }
 
     proptest! {

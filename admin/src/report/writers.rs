@@ -19,10 +19,10 @@ impl Problem {
     /// Whether it keeps a node from taking over a service, because the node could not send the service's changes.
     #[must_use]
     pub fn bars_takeover_by(&self, node: &str) -> bool {
-        use ProblemKind::{DigestsDiffer, DiskFull, DiskLow, Paused};
+        use ProblemKind::{DigestsDiffer, DiskFull, DiskLow, Paused, UpgradeUnfinished};
         self.node_id == node
             && !self.is_mirror
-            && matches!(self.kind, DigestsDiffer | DiskFull | DiskLow | Paused)
+            && matches!(self.kind, DigestsDiffer | DiskFull | DiskLow | Paused | UpgradeUnfinished)
     }
 }
 

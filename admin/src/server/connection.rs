@@ -241,7 +241,6 @@ impl Connection {
     pub(crate) fn begin_session(&mut self) -> Result<(), Refusal> {
         if self.is_fresh() {
             self.mode = Mode::Session;
-            self.files.open_session();
             return Ok(());
         }
         Err(Refusal::new(Code::BadRequest, "SESSION must be the first line"))

@@ -28,7 +28,6 @@ pub mod services;
 mod session;
 mod shared_flags;
 mod status_poll;
-mod version;
 
 pub use self::past_reader::PastReader;
 pub use folders::{daemon_of, folder_around, running_daemons};
@@ -46,4 +45,3 @@ pub use service_lookup::{
 pub use session::Session;
 pub use shared_flags::SharedFlags;
 pub use status_poll::StatusPoll;
-pub use version::is_older;

@@ -65,10 +65,7 @@ impl Preview {
             match dial_for_preview(token) {
                 Ok(stream) => return Self::begin(stream).map_err(|error| error.to_string()),
                 Err(DialError::Refused(_)) => {
-                    why = format!(
-                        "the token has expired or is used up, or the host at {} runs a version before 0.4.0",
-                        token.address
-                    );
+                    "the token has expired or is used up".clone_into(&mut why);
                 }
                 Err(error) => return Err(format!("cannot reach {}: {error}", token.address)),
             }

@@ -250,9 +250,6 @@ fn start(
             &mut accounts,
         )?),
     };
-    if matches!(start, Start::Bootstrap) {
-        pickbox_store::engine::mark_founding(&state, pickbox_store::agreed::level::NEWEST)?;
-    }
     let mut state_loss = StateLoss {
         disk: disk.clone(),
         identity: readmission::identity(options, &disk)?.into_identity(),

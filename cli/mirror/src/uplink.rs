@@ -12,7 +12,7 @@ use pickbox_checkout::{CopyFailure, Feed, ListedPart, Supplier, TreePosition, Wa
 use pickbox_raft::guest::{DialError, GuestKey, GuestStream, dial};
 use pickbox_raft::names;
 use pickbox_raft::token::Token;
-use pickbox_raft_core::ids::{Fingerprint, Index};
+use pickbox_raft_core::ids::Index;
 use pickbox_support::clock;
 use pickbox_types::mirrors::MirrorReport;
 use pickbox_types::name::RelPath;
@@ -36,22 +36,7 @@ const ORDERED_MAX: usize = 1_000_000;
 struct NodeConnection {
     client: Client<GuestStream>,
     address: String,
-    /// The keys that the node at that address may have.
-    keys: Vec<Fingerprint>,
     greeted: Instant,
-    /// Whether the node knows the requests that came after 0.3.0.
-    is_introduced: bool,
-}
-
-impl NodeConnection {
-    /// An older node closes the connection after a request that it does not know.
-    fn redial(&mut self, key: &GuestKey) -> Result<(), MirrorFailure> {
-        let address = &self.address;
-        let failed =
-            |error| MirrorFailure::of_node(format!("cannot connect to {address}: {error}"));
-        self.client = Client::new(dial(address, key, &self.keys, None).map_err(failed)?);
-        Ok(())
-    }
 }
 
 #[derive(Debug)]
@@ -159,27 +144,21 @@ impl Uplink {
         if is_due { self.greet() } else { Ok(()) }
     }
 
-    /// The client, unless its node runs 0.3.0.
-    fn introduced(&mut self) -> Option<&mut Client<GuestStream>> {
-        self.connection.as_mut().filter(|it| it.is_introduced).map(|it| &mut it.client)
+    fn client(&mut self) -> Option<&mut Client<GuestStream>> {
+        self.connection.as_mut().map(|it| &mut it.client)
     }
 
     /// Succeeds if the next tree has all that is committed now.
     pub(super) fn confirm(&mut self) -> Result<(), MirrorFailure> {
         self.greet_if_due()?;
-        let Some(client) = self.introduced() else {
-            log::warn!(
-                "event=not_confirmed why=\"the daemon runs an earlier version, which cannot say whether its tree is the newest\""
-            );
-            return Ok(());
-        };
+        let client = self.client().ok_or_else(offline)?;
         client.stream().set_timeout(TRANSFER_PATIENCE)?;
         Ok(client.confirm()?)
     }
 
     /// Whether the version of a file in a tree was forgotten, if the node can tell.
     pub(super) fn is_forgotten(&mut self, path: &RelPath, index: Index) -> Option<bool> {
-        match self.introduced()?.is_forgotten(path, index) {
+        match self.client()?.is_forgotten(path, index) {
             Ok(is_forgotten) => return Some(is_forgotten),
             Err(pickbox_admin::mirror::Error::Refused(_)) => {}
             // Its answer may still come.
@@ -190,7 +169,7 @@ impl Uplink {
 
     /// Why the cluster has no directory for this mirror in a tree.
     pub(super) fn absent_top(&mut self, index: Index) -> Result<TopState, MirrorFailure> {
-        Ok(self.introduced().map_or(Ok(TopState::Deleted), |client| client.top(index))?)
+        Ok(self.client().map_or(Ok(TopState::Deleted), |client| client.top(index))?)
     }
 
     /// The changes between two trees, in their order. There are none if the node does not know them.
@@ -200,7 +179,7 @@ impl Uplink {
         until: Index,
     ) -> Result<Vec<OrderedChange>, MirrorFailure> {
         let (mut all, mut query) = (Vec::new(), OrderQuery { since, until, after: None });
-        while let Some(client) = self.introduced().filter(|_| all.len() < ORDERED_MAX) {
+        while let Some(client) = self.client().filter(|_| all.len() < ORDERED_MAX) {
             let page = match client.changes(query) {
                 Err(Error::Refused(FeedRefusal::TooEarly)) => break,
                 page => page?,
@@ -223,25 +202,20 @@ impl Uplink {
 
     /// Tells the node that this mirror is not meant to stay.
     pub(super) fn sign_off(&mut self) {
-        if let Some(client) = self.introduced() {
+        if let Some(client) = self.client() {
             let _ = client.sign_off();
         }
     }
 
-    /// The files that became ignored between two trees. A node up to 0.4.0 names none.
+    /// The files that became ignored between two trees.
     pub(super) fn untracked(
         &mut self,
         since: Index,
         until: Index,
     ) -> Result<Vec<UntrackedFile>, MirrorFailure> {
         let (mut all, mut query) = (Vec::new(), OrderQuery { since, until, after: None });
-        while let Some(connection) = self.connection.as_mut().filter(|it| it.is_introduced) {
-            let page = match connection.client.untracked(query) {
-                Err(Error::Refused(FeedRefusal::Invalid)) => {
-                    connection.redial(&self.key)?;
-                    connection.client.introduce(self.run)?;
-                    break;
-                }
+        while let Some(client) = self.client() {
+            let page = match client.untracked(query) {
                 Err(Error::Refused(FeedRefusal::TooEarly)) => break,
                 page => page?,
             };
@@ -256,9 +230,7 @@ impl Uplink {
 
     /// The contents of the tree of `index`.
     pub(super) fn supplier(&mut self, index: Index) -> impl Supplier + use<'_> {
-        let is_introduced = self.introduced().is_some();
-        let client = self.connection.as_mut().map(|it| &mut it.client);
-        NodeSupplier { client, is_introduced, index }
+        NodeSupplier { client: self.client(), index }
     }
 
     /// Connects if necessary, and stores what the node says about the cluster.
@@ -292,8 +264,11 @@ impl Uplink {
             );
         }
         let spent_token = self.token.as_ref().map(Token::public_key).or(self.known.spent_token);
-        let owners_by_number = if is_new { self.introduce(&mut connection)? } else { None };
-        let owners_by_number = owners_by_number.unwrap_or(self.known.owners_by_number);
+        let owners_by_number = if is_new {
+            connection.client.introduce(self.run)?
+        } else {
+            self.known.owners_by_number
+        };
         let known = KnownCluster {
             hello: Some(hello),
             spent_token,
@@ -306,20 +281,6 @@ impl Uplink {
         }
         self.connection = Some(NodeConnection { greeted: clock::now(), ..connection });
         Ok(())
-    }
-
-    /// Returns whether the node maps owners by number. A node of 0.3.0 does not say, and ends the connection.
-    fn introduce(&self, connection: &mut NodeConnection) -> Result<Option<bool>, MirrorFailure> {
-        match connection.client.introduce(self.run) {
-            Err(Error::Refused(FeedRefusal::Invalid)) => {
-                connection.redial(&self.key)?;
-                Ok(None)
-            }
-            answer => {
-                connection.is_introduced = true;
-                Ok(Some(answer?))
-            }
-        }
     }
 
     /// The token, unless the mirror has had it before.
@@ -358,9 +319,7 @@ impl Uplink {
                 Ok(NodeConnection {
                     client: Client::new(stream),
                     address: address.clone(),
-                    keys,
                     greeted: clock::now(),
-                    is_introduced: false,
                 })
             }
             Err(DialError::Refused(_)) if is_listed && new_token.is_some() => {
@@ -389,15 +348,12 @@ fn offline() -> CopyFailure {
 
 struct NodeSupplier<'a> {
     client: Option<&'a mut Client<GuestStream>>,
-    is_introduced: bool,
     index: Index,
 }
 
 impl Feed for NodeSupplier<'_> {
     fn strict(&mut self, paths: &[RelPath]) -> Result<Vec<bool>, CopyFailure> {
-        let client = self.client.as_mut().ok_or_else(offline)?;
-        // A node of 0.3.0 tells neither the rules nor the order.
-        Ok(if self.is_introduced { client.strict(paths)? } else { vec![false; paths.len()] })
+        Ok(self.client.as_mut().ok_or_else(offline)?.strict(paths)?)
     }
 
     fn chunks(&mut self, path: &RelPath) -> Result<Vec<Chunk>, CopyFailure> {

@@ -14,7 +14,6 @@ use std::time::{Duration, Instant};
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::holds::HoldReport;
-use pickbox_admin::serving::Unservable;
 use pickbox_base::exit::CliError;
 use pickbox_base::text::duration::seconds;
 use pickbox_base::text::output::{is_watched, say};
@@ -166,10 +165,6 @@ impl JobFolder<'_> {
             // This lets the node judge the latest deletions. The job does not need them to be committed.
             let _ = Barrier::Flush.pass_within(target, &RelPath::root(), until, TIMEOUT_MIN);
             let report = StatusPoll::new(target, Some(until)).next_report()?;
-            // A daemon of 0.3.0 lets a wait pass without its folder.
-            if let Some(why @ Unservable::Missing) = report.unservable {
-                return Err(CliError::Refused { code: Code::Blocked, text: why.to_string() });
-            }
             // A wait lets local changes pass, but these may be an accident that has emptied the folder.
             let has_hold = report.pending_parts.held > 0;
             if has_hold && self.is_strict {

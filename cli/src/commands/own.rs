@@ -12,16 +12,14 @@ use pickbox_base::exit::CliError;
 use pickbox_base::text::duration::seconds;
 use pickbox_base::text::output::say;
 use pickbox_client::ask::ask_ok;
-use pickbox_client::services::fetch_rules;
 use pickbox_client::{Access, Session, SharedFlags, mention_service, mounted_file};
 use pickbox_raft_core::ids::Index;
 use pickbox_supervisor::addresses::{AddressClaim, ServiceAddress, link_warnings};
-use pickbox_supervisor::flags::{check_command, checked_ttl, max_pause, needs_upgrade};
+use pickbox_supervisor::flags::{check_command, checked_ttl, max_pause};
 use pickbox_supervisor::machine::{Assignment, Outcome};
 use pickbox_supervisor::{CutOptions, Duties, Service, StopOptions, supervise};
 use pickbox_support::terminal::shell_word;
 use pickbox_types::cuts::limit::PauseLimit;
-use pickbox_types::level::Level;
 use pickbox_types::name::RelPath;
 use pickbox_types::pattern::Pattern;
 use pickbox_types::rules::RuleChange;
@@ -65,8 +63,7 @@ pub(crate) struct OwnArguments {
     #[argh(option, default = "10", arg_name = "duration", from_str_fn(seconds))]
     ttl: u64,
 
-    /// how long the service may take to stop before it is killed (default 90s; a unit gets its own stop timeout, and
-    /// a command under the rule defaults=0.4 has no limit)
+    /// how long the service may take to stop before it is killed (default 90s; a unit gets its own stop timeout)
     #[argh(option, arg_name = "duration", from_str_fn(seconds))]
     stop_timeout: Option<u64>,
 
@@ -116,17 +113,9 @@ impl OwnArguments {
     }
 
     /// Refuses the addresses and the check if this host cannot have them.
-    fn setup(
-        &self,
-        session: &Session,
-        directory: &RelPath,
-        level: Option<Level>,
-    ) -> Result<HostCondition, CliError> {
+    fn setup(&self, session: &Session, directory: &RelPath) -> Result<HostCondition, CliError> {
         let addresses = self.address.iter().map(|it| it.ip).collect();
         let setup = HostCondition { addresses, has_check: self.check.is_some(), ailment: None };
-        if setup != HostCondition::default() && level.is_some_and(|it| it < Level::DEFAULTS) {
-            return Err(needs_upgrade());
-        }
         let claim =
             AddressClaim { target: session.target(), node: &session.status()?.node_id, directory };
         claim.check(&self.address, Duration::from_secs(self.ttl))?;
@@ -224,7 +213,7 @@ pub(crate) fn run_owned(
     shared: &SharedFlags,
     words: &[OsString],
 ) -> Result<ExitCode, CliError> {
-    let (mut service, ttl) = (arguments.service(words)?, checked_ttl(arguments.ttl)?);
+    let (service, ttl) = (arguments.service(words)?, checked_ttl(arguments.ttl)?);
     let (session, path) = if service.has_packaged_supervisor() {
         arguments.await_daemon(shared)?
     } else {
@@ -251,26 +240,8 @@ pub(crate) fn run_owned(
         refuse_overlap(&status.writers, &path)?;
         try_claim(&session, &pattern)?;
     }
-    let own = status
-        .nodes
-        .iter()
-        .find(|it| it.node_id == status.node_id)
-        .and_then(|it| it.vitals.as_ref());
-    let may_go_back = own.is_some_and(|it| it.rules.level < Level::SERVICES);
-    let has_former_defaults =
-        may_go_back || fetch_rules(session.target())?.has_former_defaults(&path);
-    if has_former_defaults && !may_go_back && arguments.max_pause.is_some() {
-        say(format_args!(
-            "pickbox: --max-pause has no effect, because the rule defaults=0.4 keeps this service without cuts. To \
-             turn them on, run `pickbox rule unset {} defaults`.",
-            shell_word(pattern.as_str())
-        ));
-    }
-    let is_unlimited =
-        has_former_defaults && arguments.unit.is_none() && arguments.stop_timeout.is_none();
-    let stop_timeout = if is_unlimited { Duration::MAX } else { service.stop_timeout() };
-    service.set_may_go_back(may_go_back);
-    let setup = arguments.setup(&session, &path, own.map(|it| it.rules.level))?;
+    let stop_timeout = service.stop_timeout();
+    let setup = arguments.setup(&session, &path)?;
     let (node, name) = (status.node_id.clone(), service.name());
     let assignment = Assignment { node, path, ttl, name, stop_timeout, setup };
     let duties = arguments.duties(&session);

@@ -5,11 +5,9 @@ use std::path::Path;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::client::Client;
-use pickbox_admin::node::Freshness;
 use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::Progress;
-use pickbox_client::{Access, NodeClient, Session, SharedFlags, is_older, mounted_path};
-use pickbox_types::level::Version;
+use pickbox_client::{Access, Session, SharedFlags, mounted_path};
 use pickbox_types::name::RelPath;
 
 use crate::shared::file_requests::{changed, terms};
@@ -60,37 +58,12 @@ pub(crate) fn put(arguments: &PutArguments, shared: &SharedFlags) -> Result<Exit
     let terms = terms(arguments.if_version.as_deref())?;
     let local_files::Input { mut content, size, mode } = local_files::open(file)?;
     let mut node = session.client()?;
-    let takes_no_mode = is_older(&session.status()?.version, Version(0, 2, 0));
-    let mode = match (arguments.mode.unwrap_or(mode), takes_no_mode) {
-        (mode, false) => Some(mode),
-        (mode, true) => {
-            check_without_mode(&mut node, &path, mode, arguments.mode.is_some())?;
-            None
-        }
-    };
+    let mode = Some(arguments.mode.unwrap_or(mode));
     let mut progress = Progress::new(path.to_string());
     let mut told = |bytes| progress.tell(bytes, size);
     let index =
         node.ask(|client: &mut Client| client.put_as(&path, mode, terms, &mut content, &mut told))?;
     changed(&session, shared, index, &[format!("Wrote {}", session.name(&path))])
-}
-
-/// A node of 0.1.0 takes no mode, and gives every new file 644. That must not publish a private file, or
-/// override `--mode`.
-fn check_without_mode(
-    node: &mut NodeClient,
-    path: &RelPath,
-    mode: u16,
-    is_chosen: bool,
-) -> Result<(), CliError> {
-    let is_harmless = if is_chosen { mode == 0o644 } else { mode & 0o044 == 0o044 };
-    if is_harmless || node.kind_at(path, Freshness::Fresh)?.1.is_some() {
-        return Ok(());
-    }
-    Err(CliError::Cluster(format!(
-        "The daemon runs version 0.1.0, which would give the file mode 644 instead of {mode:03o}. Upgrade \
-         pickboxd, or pass --mode 644 if everybody may read the file."
-    )))
 }
 
 fn mode_of(text: &str) -> Result<u16, String> {

@@ -186,7 +186,6 @@ fn schedule_words(schedule: Schedule) -> String {
 fn list(session: &Session, freshness: Freshness, output: Output) -> Result<Exit, CliError> {
     let mut node = session.client()?;
     let list = node.read(freshness, Client::snapshots)?;
-    // A node of 0.3.0 cannot tell.
     let forgotten = node.client.forgotten_in_snapshots().unwrap_or_default();
     let report = list.snapshots.last().map(|newest| status_for(session, newest)).transpose()?;
     let listed = |snapshot| {

@@ -24,6 +24,7 @@ use pickbox_hooks::unstarted;
 use pickbox_setup::HostWitnesses;
 use pickbox_store::agreed::level::VERSION;
 use pickbox_store::sqlite::{DatabaseHeader, HEADER_BYTES};
+use pickbox_supervisor::outdated_supervisors;
 use pickbox_support::terminal::shell_path;
 use pickbox_types::problem_kind::ProblemKind;
 
@@ -75,13 +76,19 @@ fn of_folders(session: &Session, shared: &SharedFlags) -> Result<Exit, CliError>
     let mirrors = if shows_all { installed::installed_mirrors() } else { Vec::new() };
     if let Some((text, exit)) = of_host(&nodes, &mirrors, report_of) {
         show_text(&text)?;
+        for notice in outdated_supervisors() {
+            show_text(&format!("notice: {notice}\n"))?;
+        }
         return Ok(exit);
     }
     session.name_default(shared);
     let answer = ask(session.target(), "STATUS json")?;
     let report = parse(&answer).map(StatusReport::escaped)?;
     let adviser = session.adviser_from(shared, Some(&report));
-    let report = report.advised(&adviser);
+    let mut report = report.advised(&adviser);
+    if session.is_local() && !report.writers.is_empty() {
+        report.notices.extend(outdated_supervisors());
+    }
     if !shared.json {
         show_text(&for_people(&report, &fetch_briefs(session.target(), &report), &adviser))?;
     } else if report.version == VERSION {

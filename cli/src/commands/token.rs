@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::join_tokens::{MirrorTerms, TokenReport};
 use pickbox_admin::mirrors::path_words;
@@ -129,8 +128,7 @@ impl Create {
     /// The request for one token.
     fn line(&self, terms: Option<&MirrorTerms>) -> Result<String, CliError> {
         let Self { node, ttl, uses, .. } = self;
-        // Version 0.2.0 does not know the word.
-        let uses = &uses.filter(|uses| *uses != 1).map(|uses| uses.to_string());
+        let uses = &uses.map(|uses| uses.to_string());
         let ttl = &ttl.map(|seconds| format!("{seconds}s"));
         let mut line = if terms.is_some() { "MIRROR TOKEN" } else { "TOKEN CREATE" }.to_owned();
         if self.witness {
@@ -190,20 +188,7 @@ fn create(
     form: Output,
 ) -> Result<Exit, CliError> {
     let line = arguments.line(terms.as_ref())?;
-    let make = || {
-        match ask::ask_ok(session.target(), &line) {
-        Ok(token) => Ok(Zeroizing::new(token + "\n")),
-        // A daemon up to 0.6.0 answers with a usage that lacks the word.
-        Err(CliError::Refused { code: Code::BadRequest, text }) if arguments.witness && text.starts_with("usage: TOKEN CREATE [for") => {
-            Err(CliError::Cluster(
-                "The daemon is too old for a witness. Upgrade and restart it on all hosts, then run `pickbox \
-                 finish-upgrade`."
-                    .to_owned(),
-            ))
-        }
-        Err(error) => Err(error),
-    }
-    };
+    let make = || Ok(Zeroizing::new(ask::ask_ok(session.target(), &line)? + "\n"));
     let token = arguments.deliver(form, make)?;
     if let Some(terms) = terms {
         say(format_args!(

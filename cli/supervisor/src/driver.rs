@@ -186,7 +186,7 @@ impl Driver<'_> {
             is_told_to_stop: self.signals.has_seen_fatal(),
             is_terminated: self.signals.is_terminated(),
             record: self.record.clone(),
-            details: self.lookout.has_details().then(|| self.details.clone()),
+            details: self.details.clone(),
             maintenance: self.maintenance,
             health: self.health(),
             progress: self.service.progress(),
@@ -218,9 +218,6 @@ impl Driver<'_> {
             record.as_ref().and_then(|it| self.readers.correction(it, &self.assignment.node, now))
         {
             self.apply(Effect::Report(report));
-        }
-        if record.is_some() {
-            self.service.set_may_go_back(false);
         }
         self.record = record;
     }
@@ -322,7 +319,6 @@ impl Driver<'_> {
         if let TurnReport::Ended { how: TurnEnd::Failed(_) | TurnEnd::FailedToStart(_), .. } =
             report
             && let Some(failure) = self.service.unit().and_then(Unit::failure)
-            && self.lookout.has_details()
         {
             let ailment = Some(Ailment::new(failure, true));
             let condition = HostCondition { ailment, ..self.assignment.setup.clone() };
@@ -379,7 +375,6 @@ impl Driver<'_> {
             );
             return Err(CliError::Refused { code: Code::Conflict, text });
         }
-        self.lookout.note_level(&status);
         match status.reasons.into_iter().find(|it| it.bars_takeover_by(&self.assignment.node)) {
             Some(problem) => Err(CliError::Cluster(problem.text)),
             None => self.check_fitness(),

@@ -45,13 +45,3 @@ pub fn check_command(text: &str) -> Result<String, String> {
     }
     Ok(text.to_owned())
 }
-
-/// The refusal of `--address` and `--check` below their level. After going back, no supervisor would know them.
-#[must_use]
-pub fn needs_upgrade() -> CliError {
-    CliError::Cluster(
-        "--address and --check cannot be used until the upgrade is finished. Upgrade all hosts, then run `pickbox \
-         finish-upgrade`."
-            .to_owned(),
-    )
-}

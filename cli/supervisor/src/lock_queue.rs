@@ -2,8 +2,8 @@
 //!
 //! The cluster only grants or refuses a lock, so a script that takes it again at once would starve a client that polls.
 //! So each waiter holds a *ticket*: a lock below the path of the queue. Waiters read the list of locks, which writes
-//! nothing to the log, and only the one with the oldest ticket asks for the real lock. Clients of 0.3.0 use the same
-//! tickets. The queue decides only the order: the real lock alone keeps two holders apart.
+//! nothing to the log, and only the one with the oldest ticket asks for the real lock. The queue
+//! decides only the order: the real lock alone keeps two holders apart.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ use pickbox_types::name::{Name, RelPath};
 use crate::held_lock::{HeldLock, LockName};
 use crate::queue_place::{QueuePlace, SHORT_TTL};
 
-/// How long a ticket lasts. A waiter that was killed delays clients of 0.3.0 for so long, since they challenge none.
+/// How long a ticket lasts, unless it is challenged.
 const TICKET_TTL: Duration = Duration::from_mins(1);
 /// How long a waiter outlasts the absence of its daemon or of a majority.
 const OUTAGE_MAX: Duration = Duration::from_mins(1);
@@ -86,16 +86,15 @@ impl<'a> Waiter<'a> {
     /// Takes the lock if it is this client's turn, and otherwise keeps its place.
     fn step(&mut self) -> Result<Option<HeldLock>, CliError> {
         let asked_at = clock::now();
-        let (is_turn, ticket_ttl) = match self.node.ask(Client::locks) {
-            Err(CliError::Refused { code: Code::UnknownCommand, .. }) => (self.probe()?, SHORT_TTL),
-            locks => (self.advance(&locks?)?, TICKET_TTL),
-        };
-        if is_turn && let Some(lock) = self.take()? {
+        let locks = self.node.ask(Client::locks)?;
+        if self.advance(&locks)?
+            && let Some(lock) = self.take()?
+        {
             return Ok(Some(lock));
         }
         if self.place.own.is_none() || self.place.is_challenged || self.renew_at <= clock::now() {
-            self.place.own = set_ticket(self.node, &self.ticket, ticket_ttl, self.place.own)?;
-            self.renew_at = asked_at + ticket_ttl / 2;
+            self.place.own = set_ticket(self.node, &self.ticket, TICKET_TTL, self.place.own)?;
+            self.renew_at = asked_at + TICKET_TTL / 2;
         }
         Ok(None)
     }
@@ -121,21 +120,9 @@ impl<'a> Waiter<'a> {
         }
         Ok(self.place.is_turn())
     }
-
-    /// Whether nobody has waited longer, for daemons up to 0.3.0. They reveal the oldest ticket only by naming it when
-    /// they refuse a lock on the whole queue. Each such request is an entry of their log.
-    fn probe(&mut self) -> Result<bool, CliError> {
-        match self.node.ask(|client| client.lock(&self.queue, SHORT_TTL, None)) {
-            Ok(token) => self.node.ask(|client| client.unlock(&self.queue, token)).map(|_| true),
-            Err(CliError::Refused { code: Code::Locked, text }) => {
-                Ok(text.contains(&self.ticket.to_string()))
-            }
-            Err(error) => Err(error),
-        }
-    }
 }
 
-/// Takes a ticket, or with its token sets its time; `None` if it has ended, or another client is probing.
+/// Takes a ticket, or with its token sets its time; `None` if it has ended.
 fn set_ticket(
     node: &mut NodeClient,
     ticket: &RelPath,

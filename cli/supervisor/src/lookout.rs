@@ -10,7 +10,6 @@ use pickbox_admin::StatusReport;
 use pickbox_base::exit::CliError;
 use pickbox_client::ask::fetch_status;
 use pickbox_support::clock;
-use pickbox_types::level::Level;
 use pickbox_types::problem_kind::ProblemKind;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
@@ -29,8 +28,6 @@ const SLOW: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 struct Sightings {
     is_writer: bool,
-    /// Whether the level of the cluster has the details of services.
-    has_details: bool,
     /// When the test write began that is under way.
     writing_since: Option<Instant>,
     /// The error of the last one, and how long it took.
@@ -97,15 +94,6 @@ impl Lookout {
         }
     }
 
-    /// Takes up a status that a standby has read.
-    pub(crate) fn note_level(&self, status: &StatusReport) {
-        open(&self.0).note_level(status);
-    }
-
-    pub(crate) fn has_details(&self) -> bool {
-        open(&self.0).has_details
-    }
-
     pub(crate) fn standbys(&self) -> Vec<String> {
         open(&self.0).standbys.clone()
     }
@@ -138,15 +126,7 @@ impl Sightings {
         self.writing_since.is_some()
     }
 
-    fn note_level(&mut self, status: &StatusReport) {
-        let own = status.nodes.iter().find(|it| it.node_id == status.node_id);
-        self.has_details |= own
-            .and_then(|it| it.vitals.as_ref())
-            .is_some_and(|it| it.rules.level >= Level::DEFAULTS);
-    }
-
     fn note(&mut self, status: &StatusReport, directory: &str) {
-        self.note_level(status);
         let Some(own) =
             status.writers.iter().find(|it| it.directory == directory && self.is_writer)
         else {

@@ -10,7 +10,7 @@ use pickbox_admin::files::LockReport;
 use pickbox_raft_core::ids::Index;
 use pickbox_types::name::RelPath;
 
-/// The time of a challenged ticket, and of every ticket up to 0.3.0.
+/// The time of a challenged ticket.
 pub(super) const SHORT_TTL: Duration = Duration::from_secs(3);
 /// How long a free lock may stay unused before the tickets are challenged.
 const UNUSED_MAX: Duration = Duration::from_millis(500);
@@ -37,8 +37,7 @@ impl QueuePlace {
         ticket: &RelPath,
     ) -> Self {
         let earlier = locks.iter().take_while(|lock| lock.path != *ticket);
-        // A client of 0.3.0 locks the whole queue for a moment. That is no ticket.
-        let ahead = earlier.filter(|lock| lock.path.is_within(queue) && lock.path != *queue);
+        let ahead = earlier.filter(|lock| lock.path.is_within(queue));
         let own = locks.iter().find(|lock| lock.path == *ticket);
         Self {
             is_free: !locks.iter().any(|lock| lock.path.overlaps(wanted)),
@@ -72,7 +71,7 @@ mod tests {
 
     use super::*;
 
-    const PATHS: [&str; 9] = ["q/1", "q/2", "q/3", "q/4", "q", "r/1", "a", "a/b/c", "a/bc"];
+    const PATHS: [&str; 8] = ["q/1", "q/2", "q/3", "q/4", "r/1", "a", "a/b/c", "a/bc"];
 
     proptest! {
         #[test]

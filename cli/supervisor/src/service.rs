@@ -18,7 +18,7 @@ use crate::machine::Progress;
 use crate::pausing::{CommandCgroup, DataPlace, Extent};
 use crate::processes::ProcessStat;
 use crate::reaper::{self, Reaper};
-use crate::unit::{GateSpan, Unit};
+use crate::unit::Unit;
 
 /// How long a command may take to stop. It is also the default of systemd.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(90);
@@ -94,13 +94,6 @@ impl Service {
     #[must_use]
     pub fn has_packaged_supervisor(&self) -> bool {
         matches!(&self.kind, Kind::Unit(unit) if unit.has_packaged_supervisor())
-    }
-
-    /// Says whether the cluster can still go back to 0.4.0, whose supervisor must then be able to start the service.
-    pub fn set_may_go_back(&mut self, may_go_back: bool) {
-        if let Kind::Unit(unit) = &mut self.kind {
-            unit.set_span(if may_go_back { GateSpan::Process } else { GateSpan::Lasting });
-        }
     }
 
     /// Its units, unless it is a command.

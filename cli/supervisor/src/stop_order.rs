@@ -91,7 +91,7 @@ fn stop_of(units: &[String], jobs: &str) -> Option<Stop> {
 }
 
 /// The command line also shows supervisors of other users and of earlier versions. A mistake only delays the daemon.
-fn is_supervisor(command_line: &[u8]) -> bool {
+pub(crate) fn is_supervisor(command_line: &[u8]) -> bool {
     let mut words = command_line.split(|byte| *byte == 0).take_while(|word| *word != b"--");
     words.next().is_some_and(|program| program.ends_with(b"pickbox"))
         && words.any(|word| word == b"own")

@@ -38,7 +38,6 @@ use crate::processes::KILLED_MAX;
 use crate::stop_order::units_around;
 
 pub use self::definition::units_naming;
-pub(crate) use self::gate::GateSpan;
 pub use self::gate::{cover_boot, uncover};
 pub(crate) use self::roster::Roster;
 pub use self::roster::UnitKiller;
@@ -74,7 +73,6 @@ pub(crate) struct Unit {
     triggers: BTreeSet<String>,
     /// `None` if this process may not configure systemd.
     gate: Option<Gate>,
-    span: GateSpan,
     link: Option<RunnerLink>,
     /// The unit or container whose failure has ended the latest run, as a sentence.
     failure: Option<String>,
@@ -95,7 +93,6 @@ impl Unit {
             service_units: ServiceUnits::default(),
             triggers: BTreeSet::new(),
             gate: None,
-            span: GateSpan::Lasting,
             link: None,
             failure: None,
             read_at: clock::now(),
@@ -138,13 +135,6 @@ impl Unit {
 
     pub(crate) fn stop_timeout(&self) -> Duration {
         self.service_units.stop_timeout()
-    }
-
-    /// The next inspection puts another span into effect.
-    pub(crate) fn set_span(&mut self, span: GateSpan) {
-        if std::mem::replace(&mut self.span, span) != span {
-            self.stamps = None;
-        }
     }
 
     /// Whether this process is the `pickbox-own@` of the unit.
@@ -204,7 +194,7 @@ impl Unit {
             self.read_at = clock::now();
             self.find_units()?;
             if let Some(gate) = &mut self.gate {
-                gate.install(&self.service_units, self.span)?;
+                gate.install(&self.service_units)?;
             }
             self.stamps = stamps;
         }

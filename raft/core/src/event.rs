@@ -86,9 +86,6 @@ pub enum CoreEvent {
     DiskFull(bool),
 }
 
-/// The same as [`CoreEvent`], for programs that know it by this name.
-pub use self::CoreEvent as Event;
-
 /// Identifies a request to change the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChangeId(pub u64);
@@ -165,9 +162,6 @@ pub enum JoinAuthorization {
     /// It has the secret of the token with this public key. Joining uses the token up.
     Token([u8; 32]),
 }
-
-/// The same as [`JoinAuthorization`], for programs that know it by this name.
-pub use self::JoinAuthorization as Warrant;
 
 /// The intended role of a new member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -66,11 +66,9 @@ pub mod time;
 mod witness;
 
 pub use change::Changed;
-pub use event::{CoreEvent, Event, Output};
+pub use event::{CoreEvent, Output};
 pub use fitness::{Delays, Unfitness};
 pub use machine::{Config, Core, PeerStatus, PreVote};
 pub use quorum::VoteResult;
-/// The same as [`VoteResult`], for programs that know it by this name.
-pub use quorum::VoteResult as Tally;
 pub use restored::Restored;
 pub use witness::Redundancy;

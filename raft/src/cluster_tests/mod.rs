@@ -115,16 +115,10 @@ fn say_hello(to: &TestNode, with: &TestNode, hello: &Hello) -> Secured<TcpStream
     line
 }
 
-/// A cluster continues when a protocol is required that all members support. Each member knows the
-/// program version of every other one.
 #[test]
-fn a_protocol_that_all_speak_can_be_required() {
+fn each_member_knows_the_version_of_every_other() {
     let place = NodeDirs::new();
     let nodes = place.three();
-    for node in &nodes {
-        assert_eq!(node.handle.require_protocol(Protocol::V4), Ok(()));
-        assert_eq!(node.handle.require_protocol(Protocol::V4), Ok(()));
-    }
     nodes[0].propose(b"after");
     let own = Some(env!("CARGO_PKG_VERSION"));
     for node in &nodes {

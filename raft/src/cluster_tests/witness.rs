@@ -20,9 +20,10 @@ use crate::keys::KeyRing;
 use crate::net::frame::FrameKind;
 use crate::net::hello::{self, HandshakeRefusal, Hello, Purpose};
 use crate::net::probe::everywhere;
+use crate::net::protocol::Protocol;
 use crate::net::tests::rig::{Node, Order, PATIENCE, wait_until};
 use crate::net::transport::TransportEvent;
-use crate::net::{LocalNode, Protocol, Runs, Vouched};
+use crate::net::{LocalNode, Runs, Vouched};
 use crate::token::Token;
 
 const MARK: &[u8] = b"a marked name and a marked content";

@@ -1,12 +1,12 @@
 //! The state machine's access to the consensus thread.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU16, Ordering, fence};
+use std::sync::atomic::{AtomicBool, Ordering, fence};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 
 use crate::api::Command;
-use crate::net::{Protocol, Waker};
+use crate::net::Waker;
 
 /// Capacity of the command channel. The consensus thread never blocks, so a full channel delays the
 /// sender only for a moment.
@@ -31,8 +31,6 @@ impl std::error::Error for Closed {}
 pub struct Handle {
     commands: Sender<Command>,
     waker: Waker,
-    /// The newest protocol that any clone has required.
-    required: Arc<AtomicU16>,
     /// Whether committed entries wait for [`Command::Progress`]; set before the thread sleeps.
     pub(crate) awaits_progress: Arc<AtomicBool>,
     /// See [`Handle::is_superseded`].
@@ -42,13 +40,8 @@ pub struct Handle {
 impl Handle {
     pub(crate) fn new(waker: Waker) -> (Self, Receiver<Command>) {
         let (commands, inbox) = bounded(COMMANDS_MAX);
-        let handle = Self {
-            commands,
-            waker,
-            required: Arc::default(),
-            awaits_progress: Arc::default(),
-            superseded: Arc::default(),
-        };
+        let handle =
+            Self { commands, waker, awaits_progress: Arc::default(), superseded: Arc::default() };
         (handle, inbox)
     }
 
@@ -77,24 +70,6 @@ impl Handle {
         Ok(())
     }
 
-    /// Stops talking to members that speak only an older protocol: connections with them end in
-    /// both directions, and new ones are refused. Both sides log the reason.
-    ///
-    /// Call it when every member speaks the protocol, and again after each start. It holds until
-    /// the log stops; a later call with an older protocol changes nothing. Repeated calls are
-    /// cheap.
-    ///
-    /// # Errors
-    /// When the log has stopped.
-    pub fn require_protocol(&self, oldest: Protocol) -> Result<(), Closed> {
-        if self.required.load(Ordering::Relaxed) >= oldest.number() {
-            return Ok(());
-        }
-        self.send(Command::RequireProtocol(oldest))?;
-        self.required.fetch_max(oldest.number(), Ordering::Relaxed);
-        Ok(())
-    }
-
     /// Like [`Handle::send`], but never waits. Returns whether there was room.
     #[must_use]
     pub fn try_send(&self, command: Command) -> bool {
@@ -111,21 +86,6 @@ mod tests {
     use mio::{Poll, Token};
 
     use super::*;
-
-    /// The application repeats the call, but the consensus thread gets one command.
-    #[test]
-    fn what_is_required_already_is_not_passed_on() {
-        let (first, second) = (Poll::new().unwrap(), Poll::new().unwrap());
-        let handle = |poll: &Poll| Handle::new(Waker::new(poll.registry(), Token(0)).unwrap());
-        let (asked, commands) = handle(&first);
-        for protocol in [Protocol::V3, Protocol::V4, Protocol::V4, Protocol::V3] {
-            assert_eq!(asked.clone().require_protocol(protocol), Ok(()));
-        }
-        assert_eq!(commands.len(), 2);
-        let (closed, _) = handle(&second);
-        assert_eq!(closed.require_protocol(Protocol::V4), Err(Closed));
-        assert_eq!(closed.require_protocol(Protocol::V4), Err(Closed), "it was not heard before");
-    }
 
     #[test]
     fn a_report_wakes_the_thread_only_if_it_is_awaited() {

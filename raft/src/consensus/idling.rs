@@ -1,6 +1,6 @@
 //! Tells the [clock](super::idle_clock) what counts as work, and the peers when this node has none.
 
-use pickbox_raft_core::Event;
+use pickbox_raft_core::CoreEvent;
 use pickbox_raft_core::ids::NodeId;
 use pickbox_raft_core::message::{Body, Message};
 use pickbox_support::clock;
@@ -10,13 +10,13 @@ use super::membership_requests::ForwardedRequest;
 
 /// Whether an event is more than the heartbeat of an idle cluster. The end of a sync is not: it follows from other work,
 /// or is the witness's proof of its disk.
-pub(super) fn is_work(event: &Event) -> bool {
+pub(super) fn is_work(event: &CoreEvent) -> bool {
     !matches!(
         event,
-        Event::Tick
-            | Event::Rested(_)
-            | Event::Durable(_)
-            | Event::Message(Message {
+        CoreEvent::Tick
+            | CoreEvent::Rested(_)
+            | CoreEvent::Durable(_)
+            | CoreEvent::Message(Message {
                 body: Body::Heartbeat { .. } | Body::HeartbeatReply { .. },
                 ..
             })
@@ -27,7 +27,7 @@ impl Consensus {
     /// At the beginning of a turn, tells the core how far its clock has fallen behind. It times a witness in real time.
     pub(super) fn tell_rest(&mut self) {
         if self.clock.is_slow() && self.core.members().witness().is_some() {
-            self.step(Event::Rested(self.clock.rested(clock::now())));
+            self.step(CoreEvent::Rested(self.clock.rested(clock::now())));
         }
     }
 

@@ -363,9 +363,7 @@ impl Consensus {
                 self.ask_peers(id);
             }
             TransportEvent::Twin { member, run } => {
-                if self.transport.knows_signs_of_life(member) {
-                    self.send_forwarded(member, &ForwardedRequest::AskAlive(run));
-                }
+                self.send_forwarded(member, &ForwardedRequest::AskAlive(run));
             }
             // A witness knows no runs of the servers, so it has no grounds to make one give up its state.
             TransportEvent::Refused(
@@ -493,9 +491,6 @@ impl Consensus {
                     Requester::StateMachineTransfer(reply),
                     RequestedAction::Transfer(to),
                 );
-            }
-            Command::RequireProtocol(oldest) => {
-                self.transport.require(oldest, &mut self.incoming);
             }
             Command::DiskFull(is_full) => self.step(CoreEvent::DiskFull(is_full)),
             Command::Status(reply) => drop(reply.try_send(self.status())),

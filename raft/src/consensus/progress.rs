@@ -38,17 +38,15 @@ impl Consensus {
     }
 
     fn report_receiving(&mut self, to: NodeId) {
-        if self.transport.knows_signs_of_life(to) {
-            self.send_forwarded(to, &ForwardedRequest::Receiving);
-        }
+        self.send_forwarded(to, &ForwardedRequest::Receiving);
     }
 
     /// The stall of a member, if this node leads.
     pub(super) fn stall_of(&self, id: NodeId) -> Option<Stall> {
         let stall = self.lags.get(&id)?.stall(clock::now())?;
-        // An older version does not report that it is receiving.
+        // A member without a connection cannot report that it is receiving.
         let may_be_receiving =
-            stall.cause == StallCause::NoAcknowledgement && !self.transport.knows_signs_of_life(id);
+            stall.cause == StallCause::NoAcknowledgement && self.transport.version(id).is_none();
         (!may_be_receiving).then_some(stall)
     }
 }

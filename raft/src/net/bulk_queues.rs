@@ -8,7 +8,6 @@ use pickbox_raft_core::ids::{Fingerprint, NodeId};
 
 use super::frame::{Frame, Parser};
 use super::hello::Hello;
-use super::protocol::Protocol;
 use super::stream::Stream;
 use super::trust::Trust;
 use super::waker::Waker;
@@ -32,8 +31,6 @@ pub(crate) struct PeerQueue {
     pub(crate) bytes: usize,
     /// Whether a sender was refused because the queue was full.
     pub(crate) was_full: bool,
-    /// The protocol of the peer's connection.
-    pub(crate) protocol: Option<Protocol>,
 }
 
 /// Requests to the bulk thread.
@@ -44,8 +41,6 @@ pub(crate) struct BulkQueues {
     pub(crate) heard: BTreeSet<NodeId>,
     /// A new list of trusted members, until it is taken.
     pub(crate) trust: Option<Arc<Trust>>,
-    /// A new oldest protocol, until it is taken.
-    pub(crate) oldest: Option<Protocol>,
     /// One queue for each connected peer.
     pub(crate) by_peer: BTreeMap<NodeId, PeerQueue>,
     pub(crate) stop: bool,
@@ -57,7 +52,6 @@ impl BulkQueues {
         self.arrivals.is_empty()
             && self.heard.is_empty()
             && self.trust.is_none()
-            && self.oldest.is_none()
             && !self.stop
             && self.by_peer.values().all(|queue| queue.frames.is_empty())
     }
@@ -120,12 +114,6 @@ impl BulkControl {
 
     pub(crate) fn set_trust(&self, trust: Arc<Trust>) {
         self.queues.lock().trust = Some(trust);
-        self.waker.wake();
-    }
-
-    /// Requires this protocol or a newer one.
-    pub(crate) fn require(&self, oldest: Protocol) {
-        self.queues.lock().oldest = Some(oldest);
         self.waker.wake();
     }
 

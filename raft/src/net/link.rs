@@ -59,8 +59,6 @@ pub(crate) struct Context<'a> {
     pub(crate) tokens: &'a mut Tokens,
     pub(crate) me: &'a LocalNode,
     pub(crate) keys: &'a KeyRing,
-    /// The oldest protocol that is accepted.
-    pub(crate) oldest: Protocol,
     pub(crate) now: Instant,
 }
 
@@ -127,8 +125,8 @@ enum LinkError {
     /// The connection from the peer has failed.
     Lost,
     Untrusted,
-    /// The peer does not support this protocol, which is required.
-    Outdated(Protocol),
+    /// The peer does not support [`Protocol::OLDEST`].
+    Outdated,
 }
 
 impl From<io::Error> for LinkError {
@@ -151,10 +149,9 @@ impl std::fmt::Display for LinkError {
             Self::Moved => write!(f, "the address changed"),
             Self::Lost => write!(f, "the connection from the peer failed"),
             Self::Untrusted => write!(f, "the key no longer belongs to a member"),
-            Self::Outdated(oldest) => write!(
+            Self::Outdated => write!(
                 f,
-                "the peer does not support protocol {oldest}, which the cluster now \
-                 requires: install version {} there",
+                "the peer runs a release before 0.6.0: install version {} there",
                 ProgramVersion::own()
             ),
         }
@@ -314,16 +311,6 @@ impl PeerLink {
         self.readdress(cx, &contact.address)
     }
 
-    /// Closes the connection if its protocol is older than the one that is now required.
-    pub(crate) fn require(&mut self, cx: &mut Context<'_>) -> Option<LinkChange> {
-        let agreed = match &self.state {
-            State::Open(conn) => conn.stream.agreed(),
-            State::Waiting(_) => None,
-        };
-        let is_outdated = agreed.is_some_and(|agreed| agreed < cx.oldest);
-        is_outdated.then(|| self.fail(cx, &LinkError::Outdated(cx.oldest))).flatten()
-    }
-
     /// The peer has connected to this node, so it is dialed at once. Its number identifies it; its
     /// address may change from run to run (checklist 138).
     pub(crate) fn heard(&mut self, cx: &mut Context<'_>, address: &str) -> Option<LinkChange> {
@@ -448,8 +435,8 @@ impl PeerLink {
             if conn.stream.peer_key().is_none_or(|key| !self.keys.contains(&key)) {
                 return Err(LinkError::Untrusted);
             }
-            let agreed = conn.stream.agreed().filter(|agreed| *agreed >= cx.oldest);
-            let protocol = agreed.ok_or(LinkError::Outdated(cx.oldest))?;
+            let agreed = conn.stream.agreed().filter(|agreed| *agreed >= Protocol::OLDEST);
+            let protocol = agreed.ok_or(LinkError::Outdated)?;
             conn.stage = DialStage::Greeting { deadline, protocol };
             let hello = Hello::of(cx.me, self.to, self.purpose, protocol);
             let frame = hello::encode_greeting(FrameKind::Hello, &hello, protocol);
@@ -613,13 +600,6 @@ mod tests {
     use super::super::tests::rig::{identity, key, keys, node};
     use super::*;
     use crate::disk::sim::SimDisk;
-
-    /// The message about an outdated member says what to do.
-    #[test]
-    fn an_outdated_peer_is_told_with_its_repair() {
-        let text = LinkError::Outdated(Protocol::V4).to_string();
-        assert!(text.contains("protocol 4") && text.contains(env!("CARGO_PKG_VERSION")), "{text}");
-    }
 
     /// fault 69, rotation: a peer may know any of a node's keys, so the node tries each in turn.
     #[test]

@@ -47,11 +47,6 @@ impl Links {
         changes
     }
 
-    /// Closes the connections whose protocol is too old.
-    pub(crate) fn require(&mut self, cx: &mut Context<'_>) -> Vec<LinkChange> {
-        self.by_id.values_mut().filter_map(|link| link.require(cx)).collect()
-    }
-
     /// A peer has connected to us, so it can be dialed at the address in its greeting.
     pub(crate) fn greeted(&mut self, cx: &mut Context<'_>, hello: &Hello) -> Option<LinkChange> {
         self.by_id.get_mut(&hello.from)?.heard(cx, &hello.address)

@@ -35,7 +35,6 @@ pub(crate) mod twins;
 pub(crate) mod waker;
 
 pub use hello::{ADDRESS_BYTES_MAX, LocalNode, LogStatus, NAME_BYTES_MAX, Runs};
-pub use protocol::Protocol;
 pub use trust::Vouched;
 pub use waker::Waker;
 

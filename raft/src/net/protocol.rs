@@ -1,8 +1,11 @@
 //! The versions of the protocol between members.
 //!
 //! The two sides of each connection agree by ALPN (RFC 7301) on the newest version that both
-//! support. So a cluster can be upgraded node by node. When every member supports a version, the
-//! application can require it. A new version is a constant here, and comes first in `SUPPORTED`.
+//! support. So a cluster can be upgraded node by node. A new version is a constant here, and comes first
+//! in `SUPPORTED`.
+//!
+//! Of the versions before [`Protocol::OLDEST`], only the greeting is known. It suffices to refuse such a member in words
+//! that it understands, and to answer its survey: its `pickbox recover` would take a silent node for lost.
 
 use std::fmt;
 
@@ -13,25 +16,22 @@ pub(crate) const VERSION_BYTES_MAX: usize = 32;
 
 /// A version of the protocol. Newer ones are greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Protocol(u16);
+pub(crate) struct Protocol(u16);
 
 impl Protocol {
     /// The first released version.
-    pub const V3: Self = Self(3);
+    pub(crate) const V3: Self = Self(3);
     /// Greetings include the version of the program.
-    pub const V4: Self = Self(4);
+    pub(crate) const V4: Self = Self(4);
     /// Contents are sent in chunks, and compressed.
-    pub const V5: Self = Self(5);
+    pub(crate) const V5: Self = Self(5);
     /// Hosts say how long their threads wait for a processor, and send patches.
-    pub const V6: Self = Self(6);
+    pub(crate) const V6: Self = Self(6);
 
-    /// All versions that this program supports, the newest first.
+    /// All versions whose greeting this program knows, the newest first.
     pub(crate) const SUPPORTED: [Self; 4] = [Self::V6, Self::V5, Self::V4, Self::V3];
-    /// The oldest supported version.
-    pub(crate) const OLDEST: Self = {
-        let [.., oldest] = Self::SUPPORTED;
-        oldest
-    };
+    /// The oldest version that a member may use.
+    pub(crate) const OLDEST: Self = Self::V6;
 
     /// The number in greetings.
     pub(crate) const fn number(self) -> u16 {
@@ -71,12 +71,6 @@ impl ProgramVersion {
     pub(crate) fn own() -> Self {
         Self(env!("CARGO_PKG_VERSION").to_owned())
     }
-
-    /// Whether it knows the messages about clones and slow transfers, which came with 0.5.0.
-    pub(crate) fn knows_signs_of_life(&self) -> bool {
-        let numbers = self.0.split('.').map_while(|part| part.parse::<u32>().ok());
-        numbers.ge([0, 5])
-    }
 }
 
 impl TryFrom<String> for ProgramVersion {
@@ -114,13 +108,6 @@ mod tests {
         assert!(Protocol::SUPPORTED.is_sorted_by(|newer, older| newer > older));
         assert_eq!(Protocol::named(b"pickbox/3"), Some(Protocol::V3), "as it was released");
         assert_eq!(Protocol::named(b"pickbox/2"), None);
-    }
-
-    #[test]
-    fn versions_are_compared_by_their_numbers() {
-        let knows = |text: &str| ProgramVersion(text.to_owned()).knows_signs_of_life();
-        assert_eq!(["0.4.9", "other"].map(knows), [false; 2]);
-        assert_eq!(["0.5.0-rc1", "0.10.0", "1.0.0"].map(knows), [true; 3]);
     }
 
     #[test]

@@ -115,8 +115,6 @@ pub(crate) struct Transport {
     trust: Arc<Trust>,
     runs: Runs,
     twins: Twins,
-    /// The oldest protocol that is accepted.
-    oldest: Protocol,
     acceptor: AcceptorHandle,
     links: Links,
     readers: BTreeMap<Token, PeerReader>,
@@ -147,7 +145,6 @@ impl Transport {
             trust: Arc::default(),
             runs,
             twins: Twins::default(),
-            oldest: Protocol::OLDEST,
             acceptor,
             links: Links::new(Purpose::Consensus, QUEUE_BYTES_MAX),
             readers: BTreeMap::new(),
@@ -204,21 +201,6 @@ impl Transport {
             return Some(ProgramVersion::own().to_string());
         }
         self.links.version(of).map(ToString::to_string)
-    }
-
-    /// Requires this protocol or a newer one. Connections with older ones end, and new ones are
-    /// refused. The requirement never goes back.
-    pub(crate) fn require(&mut self, oldest: Protocol, incoming: &mut Vec<TransportEvent>) {
-        if oldest <= self.oldest {
-            return;
-        }
-        log::info!("event=protocol_required node={} protocol={oldest}", self.me.node);
-        self.oldest = oldest;
-        let (links, mut cx) = self.links_and_context();
-        let changes = links.require(&mut cx);
-        self.readers.retain(|_, reader| reader.stream.agreed() >= Some(oldest));
-        self.bulk.require(oldest);
-        Self::tell(&changes, incoming);
     }
 
     /// Takes the members from the log, and closes the connections of removed ones. Returns the
@@ -331,11 +313,6 @@ impl Transport {
     /// The address of a running clone of this member.
     pub(crate) fn clone_of(&self, member: NodeId) -> Option<&str> {
         self.twins.clone_of(member, clock::now())
-    }
-
-    /// Whether this member is connected, and [knows these messages](ProgramVersion::knows_signs_of_life).
-    pub(crate) fn knows_signs_of_life(&self, member: NodeId) -> bool {
-        self.links.version(member).is_some_and(ProgramVersion::knows_signs_of_life)
     }
 
     /// Queues a message. It is lost if the peer is not connected or its queue is full.
@@ -454,8 +431,8 @@ impl Transport {
         let hello = &greeted.hello;
         // A survey is answered in any protocol. Otherwise `pickbox recover` of an older version
         // would take this node for lost, and found a second cluster beside it.
-        if greeted.protocol < self.oldest && !hello.purpose.is_of_recovery() {
-            return Err(HandshakeRefusal::Version { ours: self.oldest.number() });
+        if greeted.protocol < Protocol::OLDEST && !hello.purpose.is_of_recovery() {
+            return Err(HandshakeRefusal::Version { ours: Protocol::OLDEST.number() });
         }
         let checked = hello.check(&self.me, (&self.trust, &self.runs), greeted.key);
         match checked {
@@ -486,15 +463,13 @@ impl Transport {
         let runs =
             KnownRuns { opened: self.opened_run(member), connected: self.connected_run(member) };
         let dialer = Twin { member, run, address: greeted.hello.address.clone() };
-        let understands = greeted.version.as_ref().is_some_and(ProgramVersion::knows_signs_of_life);
         match self.twins.judge(dialer, runs, clock::now()) {
             Standing::Free => Ok(()),
             Standing::Suspect => {
                 incoming.push(TransportEvent::Twin { member, run });
                 Err(HandshakeRefusal::Twin)
             }
-            Standing::Cloned if understands => Err(HandshakeRefusal::Cloned),
-            Standing::Cloned => Err(HandshakeRefusal::Twin),
+            Standing::Cloned => Err(HandshakeRefusal::Cloned),
         }
     }
 
@@ -607,8 +582,8 @@ impl Transport {
 
     fn links_and_context(&mut self) -> (&mut Links, Context<'_>) {
         let (registry, tokens, keys) = (self.poll.registry(), &mut self.tokens, &self.keys);
-        let (me, oldest, now) = (&self.me, self.oldest, clock::now());
-        (&mut self.links, Context { registry, tokens, me, keys, oldest, now })
+        let (me, now) = (&self.me, clock::now());
+        (&mut self.links, Context { registry, tokens, me, keys, now })
     }
 }
 

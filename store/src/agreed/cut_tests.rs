@@ -68,7 +68,6 @@ fn a_raise_to_level_12_marks_the_services_that_have_no_older_defaults() {
         }
         world.change(1, vec![Op::Raise(Level::UPKEEP)]);
         assert_eq!(defaults(&world), keeps);
-        assert_eq!(world.index.rules().has_patches(&rel("app"), Level::UPKEEP), is_unset);
     }
 }
 

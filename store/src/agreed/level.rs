@@ -45,6 +45,9 @@ pub const EDITIONS: &[Edition] = &[
 #[cfg(any(test, feature = "next-level"))]
 pub const TEST_LEVEL: Level = Level::SAFETY.next();
 
+/// The oldest level at which this program replicates files. It applies the entries of all earlier ones.
+pub const OLDEST_LIVE: Level = Level::UPKEEP;
+
 /// The newest level that this program supports.
 pub const NEWEST: Level = match EDITIONS {
     [.., newest] => newest.level,

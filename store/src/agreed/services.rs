@@ -19,7 +19,11 @@ impl Namespace<'_, '_> {
     /// The rules or the level have changed.
     pub(super) fn services_follow_rules(&mut self) {
         if self.state.level >= Level::SERVICES {
-            self.state.services.follow_rules(&self.state.rules, self.context.wall_ms);
+            self.state.services.follow_rules(
+                &self.state.rules,
+                self.state.level,
+                self.context.wall_ms,
+            );
             self.services_follow_locks(TurnEnd::Released);
         }
     }
@@ -27,6 +31,10 @@ impl Namespace<'_, '_> {
     /// The level has risen from `former`. Gives each service the rule that keeps the behaviour which it has had, as far
     /// as there is room for it.
     pub(super) fn keep_service_defaults(&mut self, former: Level) {
+        // The rule has no effect from this level on.
+        if self.state.level >= Level::SAFETY {
+            return;
+        }
         let mut rules = self.rules().clone();
         for rule in self.rules().all() {
             if let Some(kept) = self.defaults_to_keep(rule, former) {
@@ -112,6 +120,7 @@ impl Namespace<'_, '_> {
                     &node,
                     finding.as_deref(),
                     rules,
+                    self.state.level,
                 )?;
                 return Ok(Outcome::Service(Ok(())));
             }

@@ -1,4 +1,4 @@
-//! The envelope around an answer with bytes, from protocol 5 on: it compresses the frame where that pays, and says how
+//! The envelope around an answer with bytes: it compresses the frame where that pays, and says how
 //! long the sender took to answer. See docs/internals/format.md.
 
 use std::time::Duration;

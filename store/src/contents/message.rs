@@ -21,18 +21,6 @@ pub const FRAME_BYTES_MAX: usize = HEADER_BYTES_MAX + PIECE_BYTES;
 const _: () = assert!(SMALL_BATCH_BYTES <= PIECE_BYTES);
 const _: () = assert!(SMALL_BATCH_COUNT * 40 + 64 <= HEADER_BYTES_MAX);
 
-/// What a peer understands.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Dialect {
-    /// The messages up to [`Message::Over`].
-    #[default]
-    WholeFiles,
-    /// Those up to [`Message::GetEachChunk`], and [envelopes](super::envelope).
-    Chunks,
-    /// All messages.
-    Patches,
-}
-
 /// An offer, identified by the run of its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct OfferId {

@@ -1,16 +1,10 @@
 //! The connections to other nodes, as the content worker uses them.
 
 use pickbox_raft::bulk::{BulkError, BulkHandle};
-use pickbox_raft::net::Protocol;
 use pickbox_raft_core::ids::NodeId;
-
-use super::message::Dialect;
 
 /// Sends messages to peers: over the bulk connections, or over a simulated network in tests.
 pub trait Wire {
-    /// What a connected peer understands.
-    fn dialect(&self, of: NodeId) -> Dialect;
-
     /// Whether a message can be queued now.
     ///
     /// # Errors
@@ -28,14 +22,6 @@ pub trait Wire {
 }
 
 impl Wire for BulkHandle {
-    fn dialect(&self, of: NodeId) -> Dialect {
-        match self.protocol(of) {
-            Some(it) if it >= Protocol::V6 => Dialect::Patches,
-            Some(it) if it >= Protocol::V5 => Dialect::Chunks,
-            _ => Dialect::WholeFiles,
-        }
-    }
-
     fn room(&self, to: NodeId) -> Result<(), BulkError> {
         Self::room(self, to)
     }

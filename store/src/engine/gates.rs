@@ -8,6 +8,7 @@
 //! | `NoSpace`        | x       | x     | x     | x      | x     | x    | x       | x     | x     |       |
 //! | `OnReserve`      |         |       | x     |        | x     |      | x       |       | x     |       |
 //! | `OldVersion`     | x       | x     | x     | x      | x     | x    | x       | x     | x     |       |
+//! | `OldFormat`      | x       | x     | x     |        | x     |      | x       | x     | x     | x     |
 //! | `Outvoted`       | x       | x     | x     |        | x     | x    | x       | x     | x     | x     |
 //! | `Paused`         | x       | x     | x     |        | x     |      |         |       | x     |       |
 //! | `StateRefused`   |         |       |       | x      |       |      |         |       | x     |       |
@@ -35,6 +36,8 @@ pub(super) enum Halt {
     OnReserve,
     /// The log has an entry that only a later version understands.
     OldVersion,
+    /// The cluster's level is too old for this program to replicate files.
+    OldFormat,
     /// The agreed tree differs from the majority's, so a comparison with it proves nothing.
     Outvoted,
     /// A person paused the node.
@@ -86,12 +89,13 @@ pub(super) enum Activity {
 
 impl Halt {
     /// All halts, in the order in which they are reported.
-    pub(super) const ALL: [Self; 15] = [
+    pub(super) const ALL: [Self; 16] = [
         Self::FolderGone,
         Self::ExistingFiles,
         Self::NoSpace,
         Self::OnReserve,
         Self::OldVersion,
+        Self::OldFormat,
         Self::Outvoted,
         Self::Paused,
         Self::StateRefused,
@@ -128,6 +132,9 @@ impl Halt {
             // entry could not succeed. A client's write would take from the reserve, for the log and for staging.
             // `Propose` and `Flush` stay allowed, since the service's changes and cuts leave through them.
             Self::OnReserve => &[Place, Write, Barrier, Scrub],
+            // The folder is not compared with the log, as under `Replaying`, but only a person ends this. Reads need
+            // only the log, and `finish-upgrade` begins with one.
+            Self::OldFormat => &[Propose, Weigh, Place, Write, Barrier, Flush, Scrub, Vouch],
             // Acting on a wrong agreed tree could damage this folder, or spread the error to the others. And a read
             // that needs a majority promises the cluster's tree, which this node does not have.
             Self::Outvoted => &[Propose, Weigh, Place, Write, Read, Barrier, Flush, Scrub, Vouch],
@@ -171,6 +178,7 @@ impl Halt {
             }
             Self::NoSpace | Self::OnReserve => "the disk is full",
             Self::OldVersion => "the cluster needs a newer version of Pickbox",
+            Self::OldFormat => "the cluster still has the format of a release before 0.7.0",
             Self::Outvoted => "this host's file index differs from that of the majority",
             Self::Paused => "the host is paused",
             Self::StateRefused => "the host cannot load the cluster's state",
@@ -191,6 +199,7 @@ impl Halt {
             Self::ExistingFiles => Some("start pickboxd with --merge or --discard-local"),
             Self::NoSpace | Self::OnReserve => Some("free some space"),
             Self::OldVersion => Some("upgrade this host"),
+            Self::OldFormat => Some("upgrade all hosts, and run `pickbox finish-upgrade`"),
             Self::Outvoted => Some("start pickboxd once with --rejoin"),
             Self::Paused => Some("run `pickbox resume`"),
             Self::StateRefused => Some("see `pickbox status`"),
@@ -213,6 +222,7 @@ impl Halt {
             Self::ExistingFiles => Some(ProblemKind::ExistingFiles),
             Self::NoSpace | Self::OnReserve => Some(ProblemKind::DiskFull),
             Self::OldVersion => Some(ProblemKind::OldVersion),
+            Self::OldFormat => Some(ProblemKind::UpgradeUnfinished),
             Self::Paused => Some(ProblemKind::Paused),
             // `Outvoted` has the alarm about digests. `StateRefused` counts as a blocked change instead. The rest
             // normally end by themselves.
@@ -224,7 +234,7 @@ impl Halt {
     /// could report 0 pending changes, and pass for up to date. [`Self::ExistingFiles`] needs no such count, since the
     /// differing files are pending themselves.
     pub(super) fn counts_as_blocked(self) -> bool {
-        // Of the others, a pause is wanted and has its alarm, and the rest normally end by themselves.
+        // Of the others, a pause and an upgrade are wanted and have their alarms, and the rest normally end by themselves.
         matches!(
             self,
             Self::FolderGone

@@ -9,6 +9,9 @@ use crate::engine::disk::folder_identity::Standing;
 use crate::engine::gates::{Activity, Gates, Halt};
 use crate::engine::state::Engine;
 
+const OLD_FORMAT: &str = "no files are replicated and no service starts, because the cluster still has the format of a \
+    release before 0.7.0. Upgrade all hosts, and run `pickbox finish-upgrade`. Edits in the folder are sent after that";
+
 impl Engine {
     /// The halts that hold now.
     pub(super) fn gates(&self) -> Gates {
@@ -28,13 +31,14 @@ impl Engine {
             Halt::OnReserve => self.waits_for_space() && !self.is_stalled(),
             // The log has an entry that only a later version understands.
             Halt::OldVersion => self.cluster.unsupported.is_some(),
+            Halt::OldFormat => self.awaits_upgrade(),
             // The digest of this node's agreed tree differs from the majority's.
             Halt::Outvoted => self.cluster.comparison.is_outvoted(),
             Halt::Paused => self.cluster.pause.is_on(),
             // This node is too far behind for the log, needs the whole state of another one, and could not take it
             // over.
             Halt::StateRefused => self.state_trouble().is_some(),
-            Halt::Replaying => !self.is_live(),
+            Halt::Replaying => !self.is_live() && !self.awaits_upgrade(),
             Halt::ComparingFiles => is_asking && !has_existing_files,
             Halt::Recovering => self.is_recovering(),
             // A folder that is new to this node is *adopted*: its files are matched with the log. Nothing is placed
@@ -68,6 +72,7 @@ impl Engine {
             Halt::ExistingFiles => self.adoption_trouble(),
             Halt::NoSpace | Halt::OnReserve => self.space_trouble(),
             Halt::OldVersion => self.version_trouble(),
+            Halt::OldFormat => Some(OLD_FORMAT.to_owned()),
             Halt::Outvoted => self.digest_trouble(),
             Halt::Paused => self.pause_trouble(),
             Halt::StateRefused => self.state_trouble(),

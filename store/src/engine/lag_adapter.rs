@@ -175,9 +175,8 @@ impl LagView for Engine {
     }
 
     fn sends_patches(&self, directory: &RelPath) -> bool {
-        // Patches need cuts, and a rule that allows them. Without either, whole files travel, and the shorter limit of
-        // the lag would raise false alarms.
-        self.cuts.covers(directory) && self.index.rules().has_patches(directory, self.index.level())
+        // Patches need cuts. Without them, whole files travel, and the shorter limit of the lag would raise false alarms.
+        self.cuts.covers(directory)
     }
 
     fn report_of_writer(&self, directory: &RelPath) -> Option<&ServiceProgress> {

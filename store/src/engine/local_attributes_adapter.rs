@@ -200,11 +200,8 @@ impl Engine {
     }
 
     /// Whether the finding of a service belongs in the log, where it is a problem. It does not if the service is
-    /// removed, accepts the loss by a rule, or keeps the behaviour of a former version.
+    /// removed or accepts the loss by a rule, nor if the log keeps no reports for it until the upgrade is finished.
     fn logs_attributes_of(&self, directory: &RelPath) -> bool {
-        // `reports_attributes` is false under `attributes=drop`, and where the rule `defaults` keeps a service on the
-        // behaviour of the version that set it up. A report would raise a problem that the admin has accepted, or one
-        // that a mere upgrade has caused.
         self.index.rules().reports_attributes(directory, self.index.level())
             && self
                 .index
@@ -213,8 +210,8 @@ impl Engine {
                 .is_some_and(|service| service.order != ServiceOrder::Removed)
     }
 
-    /// The findings that do not go into the log, although no rule accepts the loss: their services keep the behaviour
-    /// of a former version, or are removed.
+    /// The findings that do not go into the log, although no rule accepts the loss: their services are removed,
+    /// or await the end of an upgrade.
     pub(super) fn attribute_notices(&self) -> impl Iterator<Item = String> {
         let findings = self.service_attributes.search.findings();
         let unreported = findings.filter(|(directory, _)| {

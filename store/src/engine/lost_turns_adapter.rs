@@ -12,6 +12,7 @@ use pickbox_types::requests::Answer;
 use pickbox_types::services::{LostAction, LostReport, LostRequest, LostTurn, ServiceRecord};
 use pickbox_types::stat::{Kind, Stat};
 
+use super::databases::side_files::side_files_of;
 use super::disk::state_dir::DISCARDED;
 use super::fatal::Fatal;
 use super::lost_turns::{EntryFacts, EntryView, Keep, PLACE, TurnShelf};
@@ -61,7 +62,7 @@ impl Engine {
     fn has_side_files(&self, path: &RelPath) -> bool {
         path.split().is_some_and(|(above, name)| {
             Found::from(self.disk.folder.dir(&above))
-                .may_be(|dir| !self.side_files_of(dir, &name).is_empty())
+                .may_be(|dir| !side_files_of(dir, &name).is_empty())
         })
     }
 

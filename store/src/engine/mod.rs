@@ -139,7 +139,6 @@ mod writers;
 
 pub use self::clients::content_reads::CAT_PIECE_BYTES;
 pub use self::clients::pending_restores::{VERSIONS_AHEAD_MAX, VERSIONS_BACK_MAX};
-pub use self::cluster::founding_mark::mark_founding;
 pub use self::cluster::{peer_codec, peer_requests};
 pub use self::disk::folder_identity::FolderRule;
 pub use self::disk::state_dir::StateDir;

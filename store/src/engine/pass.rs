@@ -60,14 +60,10 @@ impl Engine {
         // These two decide what the rest of the pass may do: how files are treated that were in the folder before the
         // node joined, and the cluster's *level*, which says which features all members understand.
         self.end_adoption_policy()?;
-        self.raise_at_start()?;
+        self.raise_at_start();
         // Reads need only the index, so they do not wait for the disk.
         self.answer_applied_reads()?;
-        // A new cluster of one is about to reach the newest level. Requests wait for that, since they may depend on it.
-        // Such requests all begin with a fresh read, so holding back the reads is enough.
-        if !self.is_raising_alone() {
-            self.ask_for_reads();
-        }
+        self.ask_for_reads();
         // Tells the watcher, once, to report databases while they are open, since one may never be closed.
         self.watch_databases();
         // Nothing must be placed beneath a new mount, or put into the history while it is mounted.

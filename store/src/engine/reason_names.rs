@@ -91,6 +91,7 @@ names! { of_halt(Halt), HALTS:
     Halt::NoSpace => "a node waits: for space",
     Halt::OnReserve => "a node waits: for space, and still sends the changes of its service",
     Halt::OldVersion => "a node waits: for an upgrade",
+    Halt::OldFormat => "a node waits: for finish-upgrade",
     Halt::Outvoted => "a node waits: it is outvoted",
     Halt::Paused => "a node waits: it is paused",
     Halt::StateRefused => "a node waits: it refused a state",

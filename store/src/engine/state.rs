@@ -112,8 +112,13 @@ impl Engine {
         self.index.reader()
     }
 
-    /// Whether the start has replayed the log up to this run's first entry, so that disk and log are compared. The
-    /// first scan may still be going on.
+    /// Whether the log has the opening entry of this run, so that this node may propose.
+    pub(super) fn has_opened(&self) -> bool {
+        self.lifecycle.phase >= StartPhase::Opened
+    }
+
+    /// Whether the start has replayed the log up to this run's first entry, and the level allows that disk and
+    /// log are compared. The first scan may still be going on.
     pub(super) fn is_live(&self) -> bool {
         self.lifecycle.phase >= StartPhase::Scanning
     }

@@ -7,7 +7,6 @@ use std::ops::ControlFlow;
 use pickbox_support::terminal::shell_word;
 use pickbox_types::alarm::Alarm;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::level::Level;
 use pickbox_types::name::RelPath;
 use pickbox_types::op::Op;
 use pickbox_types::past::{ChangeOrder, ChangeQuery, ChangeScope};
@@ -175,18 +174,13 @@ impl Engine {
             );
         };
         let age = age_words(self.wall_now_ms().saturating_sub(cut.wall_ms));
-        let upgrade = if self.index.level() < Level::UPKEEP {
-            "`pickbox finish-upgrade` and then "
-        } else {
-            ""
-        };
         let run = if absent.is_empty() {
             "Run".to_owned()
         } else {
             format!("Bring back {absent} to lose nothing, or run")
         };
         format!(
-            "The newest cut that {node} has whole is {age} old (@{}). {run} {upgrade}`pickbox service start {name}` on \
+            "The newest cut that {node} has whole is {age} old (@{}). {run} `pickbox service start {name}` on \
              {node} to go on from that cut, without the later changes",
             cut.index
         )

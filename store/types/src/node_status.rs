@@ -67,50 +67,50 @@ pub struct NodeStatus {
     pub spread: ReplicationLatency,
     /// The messages of its alarms. Decisions use [`Self::alarms()`].
     pub alarms: Vec<String>,
-    /// The levels in force and supported. The first release does not report them.
+    /// The levels in force and supported.
     #[serde(default)]
     pub rules: Rules,
     /// Its wall clock, in milliseconds since 1970; 0 if not reported.
     #[serde(default)]
     pub wall_ms: u64,
-    /// Whether its held deletions can be approved and rejected from other nodes. Not so up to 0.2.0.
+    /// Always true: its held deletions can be approved and rejected from other nodes.
     #[serde(default)]
     pub accepts_decisions: bool,
-    /// The overwrites among [`Self::holds`]. Not reported up to 0.2.0.
+    /// The overwrites among [`Self::holds`].
     #[serde(default)]
     pub overwrites: Vec<HeldOverwrites>,
-    /// How far it is with removing forgotten versions. Not reported up to 0.2.0.
+    /// How far it is with removing forgotten versions.
     #[serde(default)]
     pub forgetting: ForgetProgress,
-    /// The room and the completeness of its history. Not reported up to 0.2.0.
+    /// The room and the completeness of its history.
     #[serde(default)]
     pub history: Option<HistoryStatus>,
-    /// The hooks on its host, by name. Not reported up to 0.2.0.
+    /// The hooks on its host, by name.
     #[serde(default)]
     pub hooks: Vec<HookStatus>,
-    /// The mirrors that have reported to it. Not reported up to 0.2.0. A status report moves them to its own list.
+    /// The mirrors that have reported to it. A status report moves them to its own list.
     #[serde(default)]
     pub mirrors: Vec<MirrorStatus>,
-    /// Some of the large files that it sends or receives. Not reported up to 0.2.0.
+    /// Some of the large files that it sends or receives.
     #[serde(default)]
     pub transfers: Vec<TransferLine>,
-    /// Its alarms with their kinds. Not reported up to 0.3.0.
+    /// Its alarms with their kinds.
     #[serde(default)]
     pub typed_alarms: Vec<Alarm>,
-    /// Its latest contact with each mirror. Not reported up to 0.3.0. A status report turns them into problems.
+    /// Its latest contact with each mirror. A status report turns them into problems.
     #[serde(default)]
     pub mirror_contacts: Vec<MirrorContact>,
-    /// [`MirrorContact::has_signed_off`] for each of them. Not reported up to 0.4.0.
+    /// [`MirrorContact::has_signed_off`] for each of them.
     #[serde(default)]
     pub mirror_sign_offs: Vec<bool>,
-    /// The files that it ignores although their rule is gone. Not reported up to 0.4.0.
+    /// The files that it ignores although their rule is gone.
     #[serde(default)]
     pub unreleased: Vec<UnreleasedFiles>,
-    /// How far it is with the data of each service. Not reported up to 0.4.0. A status report turns it into lags and
+    /// How far it is with the data of each service. A status report turns it into lags and
     /// problems.
     #[serde(default)]
     pub services: Vec<ServiceProgress>,
-    /// The names of the [`Self::hooks`] that its host lacks, or has not run since it was replaced. Not reported up to 0.4.0.
+    /// The names of the [`Self::hooks`] that its host lacks, or has not run since it was replaced.
     #[serde(default)]
     pub missing_hooks: Vec<String>,
 }
@@ -122,15 +122,6 @@ pub struct Rules {
     pub level: Level,
     /// The newest level that its program knows.
     pub newest: Level,
-}
-
-impl Rules {
-    /// These levels; a node that reported none has those of the first release.
-    #[must_use]
-    pub fn known(self) -> Self {
-        let Self { level, newest } = self;
-        Self { level: level.max(Level::FIRST), newest: newest.max(Level::FIRST) }
-    }
 }
 
 /// Deletions that are held together.
@@ -267,12 +258,9 @@ impl NodeStatus {
         self.alarms().iter().any(|alarm| alarm.kind == ProblemKind::Paused)
     }
 
-    /// Its alarms, whichever version it runs.
+    /// Its alarms.
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
-        if self.typed_alarms.is_empty() {
-            return self.alarms.iter().map(|text| Alarm::of_released(text)).collect();
-        }
         self.typed_alarms.clone()
     }
 

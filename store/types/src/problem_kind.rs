@@ -50,6 +50,8 @@ problem_kinds! {
     ExistingFiles = "existing-files",
     /// The replicated log needs a later version.
     OldVersion = "old-version",
+    /// The cluster has the format of an early release, and replicates nothing until its upgrade is finished.
+    UpgradeUnfinished = "upgrade-unfinished",
     /// Replication is paused.
     Paused = "paused",
     /// The disk is nearly full.
@@ -145,10 +147,8 @@ problem_kinds! {
     /// No node has served the mirror for a long time.
     MirrorOffline = "mirror-offline",
     /// A problem that only another version knows.
-    Other = "other",
-    /// The report is from a daemon up to 0.3.0, which names no kinds.
     #[default]
-    Unstated = "unstated",
+    Other = "other",
 }
 
 impl ProblemKind {

@@ -93,19 +93,18 @@ pub enum Unignoring {
     Never,
 }
 
-/// The key `defaults`: the version whose behaviour a service has.
+/// The key `defaults`, by which earlier releases kept a service at the behaviour that it was added with. Stored rules
+/// still have it. Its only effect is that the log keeps no reports on attributes for such a service at level 12.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServiceDefaults {
     /// That of this version.
     #[default]
     Current,
-    /// That of 0.4.0: no cuts, no time limit for the stop of a command, and only a warning for a missing standby in
-    /// `sync --hooks`.
+    /// That of 0.4.0.
     Of040,
-    /// That of 0.5.0: large files travel whole, not as patches.
+    /// That of 0.5.0.
     Of050,
-    /// That of 0.6.0: attributes that a move would drop get a notice, and are no problem. Hosts without the service
-    /// never write its files in place.
+    /// That of 0.6.0.
     Of060,
 }
 
@@ -383,6 +382,13 @@ pub enum RuleChange {
 }
 
 impl RuleChange {
+    /// Whether it asks for the behaviour of an earlier release, which no service can have.
+    #[must_use]
+    pub fn sets_former_defaults(&self) -> bool {
+        let is_former = |assignment: &Assignment| matches!(assignment, Assignment::Defaults(value) if *value != ServiceDefaults::Current);
+        matches!(self, Self::Set(_, assignments) if assignments.iter().any(is_former))
+    }
+
     /// The pattern.
     #[must_use]
     pub fn pattern(&self) -> &Pattern {
@@ -433,6 +439,8 @@ pub enum RuleRefusal {
     Unreplicated(Unreplicated),
     /// The service of a claim is not to run.
     ServiceStopped,
+    /// The behaviour of an earlier release is asked for.
+    FormerDefaults,
 }
 
 /// All rules of a folder, in the order in which they were set.
@@ -523,20 +531,6 @@ impl RuleSet {
         self.changed(&RuleChange::Set(Pattern::parse("*").ok()?, all)).ok()
     }
 
-    /// Whether the service in this directory has the behaviour of 0.4.0.
-    #[must_use]
-    pub fn has_former_defaults(&self, directory: &RelPath) -> bool {
-        self.policy(directory.as_bytes(), true).defaults == ServiceDefaults::Of040
-    }
-
-    /// Whether the cuts of the service in this directory may have patches.
-    #[must_use]
-    pub fn has_patches(&self, directory: &RelPath, level: Level) -> bool {
-        let defaults = self.policy(directory.as_bytes(), true).defaults;
-        level >= Level::DEFAULTS
-            && matches!(defaults, ServiceDefaults::Current | ServiceDefaults::Of060)
-    }
-
     /// Whether the admin accepts that any file of the service in this directory loses its attributes.
     #[must_use]
     pub fn drops_all_attributes(&self, directory: &RelPath) -> bool {
@@ -559,14 +553,10 @@ impl RuleSet {
     /// Whether attributes that a move would drop can be a problem of the service in this directory.
     #[must_use]
     pub fn reports_attributes(&self, directory: &RelPath, level: Level) -> bool {
-        self.has_current_defaults(directory, level) && !self.drops_all_attributes(directory)
-    }
-
-    /// Whether the service in this directory has the behaviour of this version, and not that of an earlier one.
-    #[must_use]
-    pub fn has_current_defaults(&self, directory: &RelPath, level: Level) -> bool {
-        level >= Level::UPKEEP
-            && self.policy(directory.as_bytes(), true).defaults == ServiceDefaults::Current
+        let is_current =
+            self.policy(directory.as_bytes(), true).defaults == ServiceDefaults::Current;
+        let keeps_reports = level >= Level::SAFETY || (level == Level::UPKEEP && is_current);
+        keeps_reports && !self.drops_all_attributes(directory)
     }
 
     fn remove(&mut self, pattern: &Pattern, keys: &[RuleKey]) {

@@ -145,6 +145,7 @@ impl Services {
         node: &str,
         finding: Option<&AttributeFinding>,
         rules: &RuleSet,
+        level: Level,
     ) -> Result<(), ServiceRefusal> {
         let writer = rules.writers().find(|(path, _)| path == directory);
         let (_, writer) =
@@ -155,17 +156,16 @@ impl Services {
             finding,
             &writer.node,
         );
-        grown.attributes_follow(rules);
+        grown.attributes_follow(rules, level);
         grown.drop_outdated();
         grown.fits().then(|| *self = grown).ok_or(ServiceRefusal::TooMany)
     }
 
     /// A service that gets another writer has lost the attributes of the former one, unless the rules accept that.
-    fn attributes_follow(&mut self, rules: &RuleSet) {
+    fn attributes_follow(&mut self, rules: &RuleSet, level: Level) {
         for (directory, writer) in rules.writers() {
             let Some(details) = self.1.get_mut(&directory) else { continue };
-            // There are no reports below that level.
-            if rules.reports_attributes(&directory, Level::UPKEEP) {
+            if rules.reports_attributes(&directory, level) {
                 details.attributes.leave(|node| node != writer.node);
             } else {
                 details.attributes = AttributeReports::default();
@@ -225,7 +225,7 @@ impl Services {
     }
 
     /// Takes up changed rules: a claim begins a turn, and a service ends with its rule.
-    pub fn follow_rules(&mut self, rules: &RuleSet, wall_ms: u64) {
+    pub fn follow_rules(&mut self, rules: &RuleSet, level: Level, wall_ms: u64) {
         let writers: Vec<_> = rules.writers().collect();
         for (directory, writer) in &writers {
             if writer.lock.is_some() && self.at(directory).is_none() {
@@ -236,7 +236,7 @@ impl Services {
             let writer = writers.iter().find(|(path, _)| *path == record.directory);
             record.follow_writer(writer.map(|(_, writer)| *writer), wall_ms)
         });
-        self.attributes_follow(rules);
+        self.attributes_follow(rules, level);
         self.trim();
     }
 

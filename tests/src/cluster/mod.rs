@@ -65,6 +65,8 @@ pub use witness::WITNESS;
 pub const PATIENCE: Duration = Duration::from_mins(2);
 /// Pause between two looks.
 pub const LOOK_AGAIN: Duration = Duration::from_millis(10);
+/// A wait that lasts looks less and less often, down to this. Each look costs the daemons processor time.
+const LOOK_AGAIN_MAX: Duration = Duration::from_millis(150);
 /// Port and admin port of a node that has its host to itself.
 const HOST_PORTS: (u16, u16) = (8001, 9001);
 const HOST_MONITOR_PORT: u16 = 6001;
@@ -373,10 +375,12 @@ impl Cluster {
 
     /// Waits for something; panics with what is known when it takes longer than [`PATIENCE`].
     pub fn await_that(&self, what: &str, mut is_so: impl FnMut(&Self) -> bool) {
-        let end = clock::now() + PATIENCE;
+        let begun = clock::now();
+        let end = begun + PATIENCE;
         while !is_so(self) {
             assert!(clock::now() < end, "not within {PATIENCE:?}: {what}\n{}", self.describe());
-            std::thread::sleep(LOOK_AGAIN);
+            let waited = clock::now().duration_since(begun);
+            std::thread::sleep((waited / 8).clamp(LOOK_AGAIN, LOOK_AGAIN_MAX));
         }
     }
 

@@ -13,10 +13,9 @@ use super::world::World;
 const KNOWN: &str = "judged: an outdated entry of an adopted folder";
 const OWN_DIRECTORY: &str = "excused: the lone directory of a host that lost its rows";
 const STRAY: &str = "excused: a path that an adopted folder had, and the past has not";
-const POWER_CUT: &str = "excused: a path of a lone writer after a power cut without an exact past";
 
 /// What a run counts of this.
-pub(super) const KINDS: &[&str] = &[KNOWN, OWN_DIRECTORY, STRAY, POWER_CUT];
+pub(super) const KINDS: &[&str] = &[KNOWN, OWN_DIRECTORY, STRAY];
 
 /// The paths at which an adopted folder had something that the exact past never had there.
 #[derive(Debug, Default)]
@@ -74,13 +73,12 @@ impl World {
 
     /// At rest, each lone writer's directory is on all hosts as he left it.
     pub(super) fn check_lone_writers(&mut self) -> Result<(), String> {
-        let had_cut = !self.cut_without_past.is_empty();
         for writer in &self.hosts {
             for host in &self.hosts {
-                let may_be_old = |path: &str| had_cut || self.strays.concern(path);
+                let may_be_old = |path: &str| self.strays.concern(path);
                 let excused =
                     lock(&writer.people).lone.judge(&host.fs, &host.name(), may_be_old)?;
-                self.report.tally.note_times(if had_cut { POWER_CUT } else { STRAY }, excused);
+                self.report.tally.note_times(STRAY, excused);
             }
         }
         Ok(())

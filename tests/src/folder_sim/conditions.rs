@@ -12,20 +12,12 @@ use super::host::Host;
 use super::people::lock;
 use crate::raft_sim::Random;
 
-/// Of a thousand seeds, so many begin at a former level, and the others at the newest.
+/// Of a thousand seeds, so many draw a released level. They begin there if it still replicates files.
 const FORMER_LEVEL: u64 = 320;
 
-/// What a run counts for the level at which it begins, in the order of [`level::EDITIONS`].
-pub(super) const KINDS: [&str; level::EDITIONS.len()] = [
-    "a start at level 6",
-    "a start at level 7",
-    "a start at level 8",
-    "a start at level 9",
-    "a start at level 10",
-    "a start at level 11",
-    "a start at level 12",
-    "a start at level 13",
-];
+/// What a run counts for the level at which it begins.
+pub(super) const KINDS: [&str; 2] =
+    ["a start at the newest level", "a start before finish-upgrade"];
 
 /// The conditions of all hosts of a world. Chances are per thousand.
 #[derive(Clone, Copy, Debug)]
@@ -42,8 +34,6 @@ pub(super) struct Conditions {
     pub(super) rounds: u64,
     /// The level at which the cluster begins.
     pub(super) level: Level,
-    /// Whether that level treats files as the newest one does.
-    pub(super) is_upgraded: bool,
     /// Events that inotify queues.
     queue: usize,
     /// Directories that inotify watches.
@@ -60,8 +50,7 @@ impl Conditions {
         kills: 0,
         lost_messages: 0,
         rounds: 0,
-        level: Level::FIRST,
-        is_upgraded: false,
+        level: level::NEWEST,
         queue: 64,
         watches: usize::MAX,
         stamp_ns: 1,
@@ -70,8 +59,7 @@ impl Conditions {
     pub(super) fn draw(random: &mut Random, features: &Features) -> Self {
         let editions = &level::EDITIONS[..level::EDITIONS.len() - 1];
         let former = random.pick(editions).map_or(Level::FIRST, |edition| edition.level);
-        // No former release knows a witness.
-        let is_former = random.per_mille(FORMER_LEVEL) && !features.has(Feature::Witness);
+        let is_former = random.per_mille(FORMER_LEVEL) && former >= level::OLDEST_LIVE;
         let level = if is_former { former } else { level::NEWEST };
         let has_kills = features.has(Feature::Kills) || features.has(Feature::PowerCuts);
         Self {
@@ -81,7 +69,6 @@ impl Conditions {
             lost_messages: if features.has(Feature::LostMessages) { 50 } else { 0 },
             rounds: random.pick(&[0, 30, 100]).unwrap_or(0),
             level,
-            is_upgraded: level >= Level::UNTRACK,
             queue: random.pick(&[8, 16, 64, 64]).unwrap_or(64),
             watches: if features.has(Feature::FewWatches) { 6 } else { usize::MAX },
             stamp_ns: random.pick(&[1, 1, 4_000_000]).unwrap_or(1),
@@ -108,7 +95,6 @@ impl Conditions {
         if features.has(Feature::Accounts) {
             host.set_accounts(&super::accounts::COMMON);
         }
-        host.is_founder = host.at == 0 && self.level == Level::FIRST;
         host.fs.set_notifier_limits(self.queue, self.watches);
         host.fs.set_stamps(Duration::from_nanos(self.stamp_ns));
         if features.has(Feature::SeparateDisks) {
@@ -121,9 +107,6 @@ impl Conditions {
         }
         let mut between = lock(&host.between);
         (between.users, between.refusals) = (self.users, self.refusals);
-        let mut people = lock(&host.people);
-        people.features = features.clone();
-        (people.is_upgraded, people.lone.uses_lists) =
-            (self.is_upgraded, self.level >= Level::RULES);
+        lock(&host.people).features = features.clone();
     }
 }

@@ -3,8 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_types::level::Level;
-
 use crate::raft_sim::Random;
 
 /// Something that happens in some seeds.
@@ -143,16 +141,15 @@ const FAULTS: [(Feature, u64); 12] = [
 const ORDINARY: u64 = 700;
 const FEW_FAULTS: usize = 2;
 
-/// Of a thousand seeds, so many have a service. More do at the last level without records, where few seeds begin.
+/// Of a thousand seeds, so many have a service.
 const SERVICES: u64 = 100;
-const SERVICES_BEFORE_RECORDS: u64 = 400;
 /// Of a thousand services, so many have cuts.
 const CUTS: u64 = 650;
 /// Of a thousand seeds with cuts, so many have standbys that are patched in place.
 const NO_READERS: u64 = 700;
 /// And so many a database.
 const DATABASE: u64 = 500;
-/// And so many an address and a check, if the level has them.
+/// And so many an address and a check.
 const CARE: u64 = 600;
 
 /// Of a thousand seeds, so many have hooks.
@@ -198,25 +195,21 @@ impl Features {
     }
 
     /// Draws [`Feature::Services`] from numbers of its own, so a seed runs the same up to that trial with and without it.
-    pub(super) fn draw_services(&mut self, seed: u64, level: Level) {
-        let chance = match level {
-            _ if self.has(Feature::Witness) => SERVICES_BESIDE_WITNESS,
-            Level::UNTRACK => SERVICES_BEFORE_RECORDS,
-            _ => SERVICES,
-        };
+    pub(super) fn draw_services(&mut self, seed: u64) {
+        let chance = if self.has(Feature::Witness) { SERVICES_BESIDE_WITNESS } else { SERVICES };
         let mut random = Random::new(seed ^ 0x5e71_1ce5);
         if random.per_mille(chance) {
             self.0.insert(Feature::Services);
             if random.per_mille(CUTS) {
                 self.0.insert(Feature::Cuts);
             }
-            if random.per_mille(CARE) && level >= Level::DEFAULTS {
+            if random.per_mille(CARE) {
                 self.0.insert(Feature::Care);
             }
-            if self.has(Feature::Cuts) && level >= Level::DEFAULTS && random.per_mille(NO_READERS) {
+            if self.has(Feature::Cuts) && random.per_mille(NO_READERS) {
                 self.0.insert(Feature::NoReaders);
             }
-            if self.has(Feature::Cuts) && level >= Level::DEFAULTS && random.per_mille(DATABASE) {
+            if self.has(Feature::Cuts) && random.per_mille(DATABASE) {
                 self.0.insert(Feature::Database);
             }
         }
@@ -248,11 +241,8 @@ impl Features {
     }
 
     /// Draws [`Feature::Accounts`] likewise.
-    pub(super) fn draw_accounts(&mut self, seed: u64, level: Level) {
-        if self.has(Feature::Owners)
-            && level >= Level::UNTRACK
-            && Random::new(seed ^ 0xacc0_0175).per_mille(ACCOUNTS)
-        {
+    pub(super) fn draw_accounts(&mut self, seed: u64) {
+        if self.has(Feature::Owners) && Random::new(seed ^ 0xacc0_0175).per_mille(ACCOUNTS) {
             self.0.insert(Feature::Accounts);
         }
     }

@@ -109,8 +109,6 @@ pub(super) struct Host {
     pub(super) leak: Option<Leak>,
     /// Whether no server leads. That happens only beside a witness.
     pub(super) lacks_leader: bool,
-    /// Whether its first run creates the cluster, and so raises the level.
-    pub(super) is_founder: bool,
     /// Which folder its next start accepts.
     pub(super) folder_rule: FolderRule,
     /// The last snapshot of its data disk.
@@ -160,7 +158,6 @@ impl Host {
             is_cut_off: false,
             leak: None,
             lacks_leader: false,
-            is_founder: at == 0,
             folder_rule: FolderRule::Marked,
             snapshot: None,
             may_be_behind: false,
@@ -216,9 +213,6 @@ impl Host {
         let fatal = |error: Fatal| in_words(&error);
         let state =
             StateDir::simulated(self.fs.folder("state").map_err(failed)?).map_err(failed)?;
-        if self.is_founder && self.runs == 1 {
-            pickbox_store::engine::mark_founding(&state, level::NEWEST).map_err(failed)?;
-        }
         self.verify_staged();
         let (index, position) = open_index(&state).map_err(fatal)?;
         self.next = usize::try_from(position.applied.index.get()).unwrap_or(0);

@@ -87,8 +87,7 @@ impl World {
                 continue;
             }
             let may_be_stray = host.has_adopted && self.strays.concern(path);
-            let is_exact = !self.cut_without_past.contains(&at) && !may_be_stray;
-            let is_wrong = if Self::is_left_alone(host, path) && is_exact {
+            let is_wrong = if Self::is_left_alone(host, path) && !may_be_stray {
                 true
             } else if path.starts_with(&format!("alone{at}-")) {
                 false
@@ -280,8 +279,7 @@ impl World {
                 disk.keys().filter(|it| !it.contains('/') && area_of(it) == Some(Area::Private));
             for top in tops {
                 let mode = host.fs.stat(&format!("folder/{top}")).map_or(0, |stat| stat.mode);
-                // The first level makes a deleted directory again with the usual mode.
-                if mode != Area::PRIVATE_MODE && self.conditions.is_upgraded {
+                if mode != Area::PRIVATE_MODE {
                     return Err(format!("{top} has the mode {mode:o} on host {}", host.at));
                 }
             }

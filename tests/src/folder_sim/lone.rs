@@ -32,8 +32,6 @@ pub(super) struct Lone {
     /// Whether he wrote to a file through one of several names. If that was gone again before the watcher
     /// looked, only a full scan finds it, which comes every hour.
     pub(super) needs_scan: bool,
-    /// Whether the level of the log has access lists entry for entry.
-    pub(super) uses_lists: bool,
     has_stopped: bool,
 }
 
@@ -103,7 +101,6 @@ impl Lone {
             count,
             differs,
             needs_scan,
-            uses_lists: false,
             has_stopped: false,
         }
     }
@@ -148,9 +145,6 @@ impl Lone {
         }
         if self.calls.is_empty() {
             self.calls = self.habits.draw().into();
-            self.calls.retain(|call| {
-                self.uses_lists || !matches!(call, Call::Attribute(_, change) if change.is_list())
-            });
         }
         let Some(call) = self.calls.pop_front() else { return String::new() };
         let top = self.top();

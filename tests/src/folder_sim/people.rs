@@ -148,8 +148,6 @@ pub(super) struct People {
     pub(super) is_reader: bool,
     /// The numbers of the groups that they give files to, and of the users whom their lists name.
     pub(super) accounts: [u32; 2],
-    /// Whether the cluster's level treats files as the newest one does.
-    pub(super) is_upgraded: bool,
     /// Where the present deed takes place.
     area: Area,
     /// What they finished since the last power cut.
@@ -185,7 +183,6 @@ impl People {
             presence: Presence::AtWork,
             is_reader: false,
             accounts: crate::attributes::USERS.map(|(_, id)| id),
-            is_upgraded: false,
             area: Area::Common,
             saved: BTreeSet::new(),
             folder_moves: 0,

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_types::content_id::ContentId;
-use pickbox_types::level::Level;
 use pickbox_types::op::{Change, Op};
 
 use super::disk::bodies;
@@ -46,11 +45,6 @@ impl World {
 
     /// Ends all programs of a host, and lets `take_back` decide what its disk has afterwards.
     pub(super) fn lose_power<T>(&mut self, at: usize, take_back: impl FnOnce(&mut Self) -> T) -> T {
-        if self.conditions.level < Level::RULES {
-            // The names since its last checkpoint may be older than the exact past.
-            self.hosts.iter().for_each(|host| lock(&host.people).lone.stop());
-            self.cut_without_past.push(at);
-        }
         if self.features.has_reboots() {
             self.hosts.iter().for_each(|host| host.fs.pass(BOOT));
         }

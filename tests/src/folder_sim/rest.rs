@@ -242,9 +242,6 @@ impl World {
 
     /// At rest the log's tree has no ignored path, and some host can supply each of its contents.
     pub(super) fn check_settled_tree(&self) -> Result<(), String> {
-        if !self.conditions.is_upgraded {
-            return Ok(());
-        }
         let (mut found, mut files) = (Vec::new(), BTreeMap::new());
         self.hosts.iter().for_each(|host| contents(&host.fs, "", &mut found));
         for (path, (_, body)) in self.log.newest_tree() {

@@ -23,11 +23,10 @@ mod system;
 
 use std::time::Duration;
 
+use pickbox_store::agreed::level;
 use pickbox_supervisor::machine::Time;
-use pickbox_types::level::Level;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::requests::Query;
-use pickbox_types::rules::{RuleChange, RuleKey};
 use pickbox_types::services::{ServiceOrder, ServiceRecord, TurnPhase};
 
 pub(super) use self::cuts::Workload;
@@ -68,7 +67,7 @@ impl World {
     pub(super) fn run_service(&mut self) -> Result<(), String> {
         self.with_service(|site| {
             for episode in 0..EPISODES {
-                if site.world.log.state().level() < Level::SERVICES
+                if site.world.log.state().level() < level::NEWEST
                     && site.world.random.per_mille(600)
                 {
                     site.raise_level()?;
@@ -113,11 +112,6 @@ impl World {
             self.join()?;
             self.settle(1)?;
         }
-        if self.log.state().level() < RuleKey::Writer.level() {
-            self.ask(0, Query::RaiseLevel)?;
-            self.settle(1)?;
-        }
-        self.end_former_defaults()?;
         self.settle(1)?;
         if self.features.has(Feature::Database) {
             let contents =
@@ -144,20 +138,6 @@ impl World {
         self.check_service_records()?;
         self.check_service_attributes()?;
         self.check_rest()
-    }
-
-    /// The admin asks for the defaults of this version.
-    fn end_former_defaults(&mut self) -> Result<(), String> {
-        let rules = self.log.state().rules().clone();
-        for rule in rules.all().iter().filter(|it| it.assignment.key() == RuleKey::Defaults) {
-            let change = RuleChange::Unset(rule.pattern.clone(), vec![RuleKey::Defaults]);
-            self.ask(0, Query::ChangeRules(change))?;
-        }
-        Ok(())
-    }
-
-    fn has_former_defaults(&self) -> bool {
-        self.log.state().rules().has_former_defaults(&directory())
     }
 
     fn check_service_records(&mut self) -> Result<(), String> {
@@ -257,24 +237,16 @@ impl Site<'_> {
         self.await_redundancy()
     }
 
-    /// The upgrade is finished while the service runs. It gets a record, is not interrupted, and gets no cuts until the
-    /// admin asks for them.
+    /// The upgrade is finished while the service runs. It is not interrupted.
     fn raise_level(&mut self) -> Result<(), String> {
         self.world.report.tally.note(RAISE);
         self.world.ask(0, Query::RaiseLevel)?;
         let raised = self.world.now();
-        self.expect("the running service gets a record", RECOVERY, |it| {
+        self.expect("the service goes on at the newest level", RECOVERY, |it| {
             let goes_on = it.program.as_ref().is_some_and(|program| program.started < raised);
-            goes_on && it.world.service_record().is_some() && it.is_recorded()
+            goes_on && it.world.log.state().level() == level::NEWEST && it.is_recorded()
         })?;
-        self.idle(15)?;
-        if !self.world.has_former_defaults()
-            || self.world.service_record().is_some_and(ServiceRecord::uses_cuts)
-        {
-            return Err("the upgrade has changed the defaults of the service".to_owned());
-        }
-        self.world.end_former_defaults()?;
-        self.expect("the defaults change", RECOVERY, |it| !it.world.has_former_defaults())
+        self.idle(15)
     }
 
     fn is_healed(&self) -> bool {

@@ -35,7 +35,7 @@ impl World {
     /// Plays the trials that fit the features of this seed.
     pub(super) fn hold_trials(&mut self) -> Result<(), String> {
         // Without a watch, changes are found late and in no order.
-        if self.hosts.len() < 2 || !self.conditions.is_upgraded || self.conditions.lacks_watches() {
+        if self.hosts.len() < 2 || self.conditions.lacks_watches() {
             return Ok(());
         }
         let at = self.random.below(self.hosts.len());

@@ -52,8 +52,6 @@ pub(super) struct World {
     /// All contents that the log names, each with the length of the log before that. `None` after a recovery has
     /// discarded its entry.
     pub(super) committed: BTreeMap<ContentId, Option<usize>>,
-    /// The hosts that had a power cut in a cluster that began without an exact past.
-    pub(super) cut_without_past: Vec<usize>,
     /// The contents of the log's tree whose last file a restored disk took away.
     pub(super) only_in_log: BTreeSet<ContentId>,
     /// The contents that were too large for the log.
@@ -109,8 +107,8 @@ impl World {
             (0..count).map(|at| Host::new(at, random.next(), written.clone())).collect();
         features.draw(&mut random);
         let conditions = Conditions::draw(&mut random, &features);
-        features.draw_services(seed, conditions.level);
-        features.draw_accounts(seed, conditions.level);
+        features.draw_services(seed);
+        features.draw_accounts(seed);
         features.draw_hooks(seed);
         features.draw_disks(seed);
         for host in &mut hosts {
@@ -150,7 +148,6 @@ impl World {
             admin: Admin::default(),
             held: HashMap::new(),
             committed: BTreeMap::new(),
-            cut_without_past: Vec::new(),
             only_in_log: BTreeSet::new(),
             offered: BTreeSet::new(),
             remnants: Vec::new(),
@@ -165,12 +162,8 @@ impl World {
 
     /// Puts a former run of the first node into the log, which raised the level.
     fn begin_at(&mut self, level: Level) -> Result<(), String> {
-        let mut kinds = level::EDITIONS.iter().zip(conditions::KINDS);
-        let (_, kind) = kinds.find(|(it, _)| it.level == level).ok_or("a level has no kind")?;
-        self.report.tally.note(kind);
-        if level == Level::FIRST {
-            return Ok(());
-        }
+        let [at_newest, at_former] = conditions::KINDS;
+        self.report.tally.note(if level == level::NEWEST { at_newest } else { at_former });
         let raise = Change { wall_ms: 0, ops: vec![Op::Raise(level)] };
         let raise = payload::encode(&raise, Level::FIRST).map_err(|error| error.to_string())?;
         self.append_from(0, 1, Payload::Open { name: self.hosts[0].name() })?;
@@ -248,32 +241,22 @@ impl World {
         if self.has_witness() {
             self.try_witness()?;
         }
-        if self.features.has(Feature::PowerCuts)
-            && self.conditions.is_upgraded
-            && self.hosts.len() > 1
-        {
+        if self.features.has(Feature::PowerCuts) && self.hosts.len() > 1 {
             let writer = self.random.below(self.hosts.len());
             self.cut_receivers(writer)?;
         }
         // A service has its own such trial. And that of ignored files is over, so the folders have to stay equal.
         let is_plain = !self.features.has(Feature::Services) && !self.features.has_ignore_rules();
-        if self.features.has(Feature::Images)
-            && is_plain
-            && self.conditions.is_upgraded
-            && self.hosts.len() > 1
-        {
+        if self.features.has(Feature::Images) && is_plain && self.hosts.len() > 1 {
             self.try_image()?;
             self.check_rest()?;
         }
-        if self.features.has(Feature::Snapshots) && self.conditions.is_upgraded {
+        if self.features.has(Feature::Snapshots) {
             self.copy_snapshot_and_cut()?;
         }
         if self.features.has(Feature::Services) {
             self.run_service()?;
-        } else if self.features.has(Feature::Snapshots)
-            && self.conditions.is_upgraded
-            && self.hosts.len() > 1
-        {
+        } else if self.features.has(Feature::Snapshots) && self.hosts.len() > 1 {
             self.recycle_beside_snapshots()?;
         }
         Ok(())

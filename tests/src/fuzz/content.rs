@@ -6,7 +6,7 @@ use pickbox_raft_core::ids::{Incarnation, NodeId};
 use pickbox_store::contents::chunks::{Chunk, PageSummary, encode_page};
 use pickbox_store::contents::machine::{Action, Input, Machine, TICK, Transit};
 use pickbox_store::contents::message::{
-    Dialect, FRAME_BYTES_MAX, Message, OfferId, OfferRefusal, SmallItem, Source, decode, encode,
+    FRAME_BYTES_MAX, Message, OfferId, OfferRefusal, SmallItem, Source, decode, encode,
 };
 use pickbox_store::contents::{
     ContentCommand, FetchForm, PIECE_BYTES, SMALL_BATCH_COUNT, Ticket, envelope,
@@ -60,8 +60,7 @@ fn begin() -> Vec<Input> {
         let command = ContentCommand::Fetch { content: id(name), size, from, form };
         Input::Command(command)
     };
-    let ups = [Input::Up(peers[0], Dialect::Chunks), Input::Up(peers[1], Dialect::WholeFiles)]
-        .into_iter();
+    let ups = [Input::Up(peers[0]), Input::Up(peers[1])].into_iter();
     ups.chain([fetch("large", SIZE), fetch("small", 5)]).collect()
 }
 

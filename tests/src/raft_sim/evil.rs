@@ -1,7 +1,7 @@
 //! What the evil hand does: deaths, cuts, bad clocks and bad disks.
 
 use pickbox_raft::disk::sim::{Fault, Keep};
-use pickbox_raft_core::Event;
+use pickbox_raft_core::CoreEvent;
 use pickbox_raft_core::ids::NodeId;
 use pickbox_raft_core::members::Members;
 
@@ -37,7 +37,7 @@ impl World {
             Deed::Unreachable => {
                 self.report.tally.count(deed);
                 let peer = self.random.pick(&ids).unwrap_or(victim);
-                self.react(victim, Event::Unreachable(peer))
+                self.react(victim, CoreEvent::Unreachable(peer))
             }
             Deed::CrashAll => {
                 self.report.tally.count(deed);

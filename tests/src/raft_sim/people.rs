@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pickbox_raft_core::Event;
+use pickbox_raft_core::CoreEvent;
 use pickbox_raft_core::event::RoleName;
 use pickbox_raft_core::ids::{Index, NodeId, ReadId};
 use pickbox_raft_core::log::Proposal;
@@ -34,7 +34,7 @@ impl World {
                 self.tell(|| format!("{id} is asked to hand over to {lot:?}"));
                 self.report.tally.count(Deed::Transfer);
                 let to = lot.filter(|_| dice == 11);
-                self.react(id, Event::Transfer(to))
+                self.react(id, CoreEvent::Transfer(to))
             }
             13..=19 if self.trial.is_some() => Ok(()),
             13..=18 if self.wish.is_some() => self.ask_again(),
@@ -78,7 +78,9 @@ impl World {
                 self.send(&message);
                 Ok(())
             }
-            None if up.core.role() == RoleName::Leader => self.react(id, Event::Propose(proposal)),
+            None if up.core.role() == RoleName::Leader => {
+                self.react(id, CoreEvent::Propose(proposal))
+            }
             None => Ok(()),
         }
     }
@@ -107,10 +109,10 @@ impl World {
             up.machine = machine;
             up.applying.clear();
         }
-        self.react(id, Event::StateInstalled { at, members })?;
+        self.react(id, CoreEvent::StateInstalled { at, members })?;
         // Only a cluster with a witness decides by what is placed.
         if self.has_witness {
-            self.react(id, Event::Applied { applied: at.index, placed: at.index })?;
+            self.react(id, CoreEvent::Applied { applied: at.index, placed: at.index })?;
         }
         Ok(())
     }
@@ -121,7 +123,7 @@ impl World {
         let floor = self.checker.committed();
         let Some(up) = self.up(id) else { return Ok(()) };
         up.reads.push((read, floor));
-        self.react(id, Event::ReadIndex(read))
+        self.react(id, CoreEvent::ReadIndex(read))
     }
 
     pub(super) fn end_read(
@@ -153,7 +155,7 @@ impl World {
         self.report.tally.count(Deed::Compact);
         let through = Index::new(up.machine.at.index.get().saturating_sub(kept));
         self.tell(|| format!("{id} makes its state durable and needs nothing up to {through}"));
-        self.react(id, Event::Compact { through })?;
+        self.react(id, CoreEvent::Compact { through })?;
         self.remember(id);
         Ok(())
     }

@@ -7,7 +7,7 @@
 
 use pickbox_raft::disk::sim::Keep;
 use pickbox_raft::superseded;
-use pickbox_raft_core::Event;
+use pickbox_raft_core::CoreEvent;
 use pickbox_raft_core::ids::{Epoch, NodeId};
 use pickbox_raft_core::supersession::RETURN_WITHIN;
 use pickbox_raft_core::time::Time;
@@ -161,6 +161,6 @@ impl<'a> OldSide<'a> {
             world.report.tally.count(Deed::MisledByClone);
         }
         world.checker.on_later_epoch(id, is_stopped);
-        world.react(id, Event::Superseded(is_stopped))
+        world.react(id, CoreEvent::Superseded(is_stopped))
     }
 }

@@ -1,8 +1,8 @@
 //! Changes of the members that people wish for, one at a time, asked for until they are answered.
 
-use pickbox_raft_core::Event;
+use pickbox_raft_core::CoreEvent;
 use pickbox_raft_core::event::{
-    Aim, Change, ChangeAnswer, ChangeId, ChangeRefusal, RoleName, Warrant,
+    Aim, Change, ChangeAnswer, ChangeId, ChangeRefusal, JoinAuthorization, RoleName,
 };
 use pickbox_raft_core::ids::{Fingerprint, NodeId};
 use pickbox_raft_core::members::{Member, MemberRole, Members};
@@ -110,7 +110,7 @@ impl World {
         let Some(wish) = &mut self.wish else { return Ok(()) };
         wish.request = request;
         let change = wish.change.clone();
-        self.react(leader, Event::ChangeMembers { request, change })
+        self.react(leader, CoreEvent::ChangeMembers { request, change })
     }
 
     /// The answer to a request.
@@ -182,7 +182,7 @@ impl World {
 /// Each name has a key of its own.
 fn join(name: String, address: String) -> Change {
     let key = key_of(&name);
-    Change::Join { name, address, key, warrant: Warrant::SameUser }
+    Change::Join { name, address, key, warrant: JoinAuthorization::SameUser }
 }
 
 /// The key of the node of this name.

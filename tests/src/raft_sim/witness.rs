@@ -4,10 +4,10 @@
 //! such a cluster must survive, and waits for a new commit.
 
 use pickbox_raft::disk::sim::Keep;
-use pickbox_raft_core::event::{Change, Warrant};
+use pickbox_raft_core::event::{Change, JoinAuthorization};
 use pickbox_raft_core::ids::{Index, LogPosition, NodeId, Term};
 use pickbox_raft_core::members::{JoinToken, Members};
-use pickbox_raft_core::{Core, Event, Redundancy};
+use pickbox_raft_core::{Core, CoreEvent, Redundancy};
 
 use super::faults::{Deed, Faults};
 use super::machine::Machine;
@@ -264,7 +264,7 @@ impl World {
             up.machine = Machine::blank(at);
             up.applying.clear();
         }
-        self.react(id, Event::StateInstalled { at, members })
+        self.react(id, CoreEvent::StateInstalled { at, members })
     }
 
     /// Mostly people wish for the next step back to two servers and a witness, and then for nothing.
@@ -312,5 +312,5 @@ fn admission(leader: NodeId, members: &Members) -> (Deed, Change) {
     }
     let deed = if members.witness().is_some() { Deed::Readmit } else { Deed::Admit };
     let address = format!("{name}:1");
-    (deed, Change::Join { name, address, key, warrant: Warrant::Token(key.0) })
+    (deed, Change::Join { name, address, key, warrant: JoinAuthorization::Token(key.0) })
 }

@@ -12,7 +12,7 @@ use pickbox_raft_core::log::Content;
 use pickbox_raft_core::members::{Member, MemberRole, Members};
 use pickbox_raft_core::message::{Body, Message};
 use pickbox_raft_core::time::Time;
-use pickbox_raft_core::{Event, Output, PreVote};
+use pickbox_raft_core::{CoreEvent, Output, PreVote};
 
 use super::checker::{Before, Checker};
 use super::faults::{Deed, Faults};
@@ -406,7 +406,7 @@ impl World {
             }
             Plan::Deliver(message) => {
                 self.tell(|| in_words(&message));
-                self.react(id, Event::Message(message))
+                self.react(id, CoreEvent::Message(message))
             }
             // Only the newest of its plans counts, as for clients.
             Plan::Tick(.., due) if self.up(id).is_none_or(|up| up.tick_planned != due) => Ok(()),
@@ -415,7 +415,7 @@ impl World {
                 if let Some(up) = self.up(id) {
                     up.tick_planned = u64::MAX;
                 }
-                self.react(id, Event::Tick)
+                self.react(id, CoreEvent::Tick)
             }
             Plan::Disk(..) => self.end_disk(id),
             Plan::Apply(..) => self.apply(id),
@@ -432,7 +432,7 @@ impl World {
     }
 
     /// Lets a node's core take one event, checks everything, and carries out what it wants.
-    pub(super) fn react(&mut self, id: NodeId, event: Event) -> Result<(), String> {
+    pub(super) fn react(&mut self, id: NodeId, event: CoreEvent) -> Result<(), String> {
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         let now = Time::from_micros(node.clock.read(self.now));
         let Some(up) = node.up.as_mut() else { return Ok(()) };
@@ -589,12 +589,12 @@ impl World {
             self.tell(|| format!("{id} has synced {io}"));
         }
         if let Some(io) = batch.io {
-            self.react(id, Event::Durable(io))?;
+            self.react(id, CoreEvent::Durable(io))?;
         }
         for (purpose, entries) in batch.reads {
             let (count, first) = (entries.len(), entries.first().map(|entry| entry.index));
             self.tell(|| format!("{id} read {count} from {first:?} for {purpose:?}"));
-            self.react(id, Event::LogRead { purpose, entries })?;
+            self.react(id, CoreEvent::LogRead { purpose, entries })?;
         }
         self.begin_disk(id)
     }
@@ -634,7 +634,7 @@ impl World {
             let after = self.random.between(0, self.think_us);
             self.plan_client(id, run, after);
         }
-        self.react(id, Event::Applied { applied, placed: applied })
+        self.react(id, CoreEvent::Applied { applied, placed: applied })
     }
 
     pub(super) fn start(&mut self, id: NodeId) -> Result<(), String> {
@@ -675,7 +675,7 @@ impl World {
         let is_superseded = node.up.as_ref().is_some_and(|up| up.supersession.is_superseded());
         self.tell(|| format!("{id} starts"));
         if is_superseded {
-            self.react(id, Event::Superseded(true))?;
+            self.react(id, CoreEvent::Superseded(true))?;
         }
         let after = self.random.between(0, 100_000);
         self.plan_client(id, run, after);
@@ -683,9 +683,9 @@ impl World {
             // It died after a state was installed and before the log knew.
             Some((at, members)) => {
                 let members = members.unwrap_or_else(|| self.first_members.clone());
-                self.react(id, Event::StateInstalled { at, members })
+                self.react(id, CoreEvent::StateInstalled { at, members })
             }
-            None => self.react(id, Event::Tick),
+            None => self.react(id, CoreEvent::Tick),
         }
     }
 }

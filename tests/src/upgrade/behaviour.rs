@@ -1,8 +1,6 @@
-//! What users see of the levels that a release lacks: nothing before `finish-upgrade`, and all of it afterwards.
+//! The features of a release work under this version, before `finish-upgrade` and after it.
 
 use std::fs;
-
-use pickbox_types::level::Level;
 
 use crate::cluster::Cluster;
 
@@ -11,29 +9,16 @@ const EXEMPT: [&str; 4] = ["rule", "set", "/spool", "hold=never"];
 const CREATE_SNAPSHOT: [&str; 3] = ["snapshot", "create", "upgraded"];
 
 /// All nodes run this version, but the cluster has the level of a release.
-pub(super) fn is_as_released(cluster: &Cluster, level: Level) {
+pub(super) fn is_as_released(cluster: &Cluster) {
     fs::create_dir(cluster.path(0, "logs")).expect("a directory");
     cluster.write(0, "logs/old.log", "replicated");
     cluster.await_content("logs/old.log", "replicated");
     cluster.write(0, "logs/.pickboxignore", "*.log\n");
     cluster.await_content("logs/.pickboxignore", "*.log\n");
-    if level >= Level::UNTRACK {
-        cluster.assert_prints(0, &EXEMPT, 0, &[]);
-    } else {
-        cluster.assert_prints(0, &EXEMPT, 1, &["pickbox finish-upgrade"]);
-        let listed = ["logs/old.log\n", "Nothing was changed"];
-        cluster.assert_prints(0, &["finish-upgrade", "--dry-run"], 0, &listed);
-    }
-    if level >= Level::RULES {
-        cluster.assert_prints(0, &["rule", "set", "/ordered", "order=strict"], 0, &[]);
-        cluster.assert_prints(0, &["snapshot", "create", "released"], 0, &[]);
-        assert_eq!(copy_of_a_script(cluster, "released"), ["a.php.conflict-node2-N.php"]);
-        return;
-    }
-    cluster.assert_prints(0, &SET_RULE, 1, &["pickbox finish-upgrade"]);
-    cluster.assert_prints(0, &["rule", "list"], 0, &["no rules"]);
-    cluster.assert_prints(0, &CREATE_SNAPSHOT, 1, &["pickbox finish-upgrade"]);
-    assert_eq!(copy_of_a_script(cluster, "released"), ["a.php.conflict-node2-N"]);
+    cluster.assert_prints(0, &EXEMPT, 0, &[]);
+    cluster.assert_prints(0, &["rule", "set", "/ordered", "order=strict"], 0, &[]);
+    cluster.assert_prints(0, &["snapshot", "create", "released"], 0, &[]);
+    assert_eq!(copy_of_a_script(cluster, "released"), ["a.php.conflict-node2-N.php"]);
 }
 
 /// The cluster has the level of this version.

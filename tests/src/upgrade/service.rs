@@ -5,15 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use pickbox_types::cuts::CutMode;
-use pickbox_types::level::Level;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::{Cluster, tool_program};
 
 /// It runs each file `job` in the directory of the service.
 const SERVICE: &str = r#"while sleep 0.05; do [ -e job ] && (cd "$0"; sh) <job && rm job; done"#;
-/// The commands of 0.4.0 that read the state of the cluster, and the one that came with 0.5.0.
-const READING: [&str; 9] = [
+/// The commands that read the state of the cluster.
+const READING: [&str; 10] = [
     "status",
     "status --json",
     "snapshot list",
@@ -23,23 +22,22 @@ const READING: [&str; 9] = [
     "log app",
     "ls -l app",
     "top --once",
+    "service list",
 ];
-const READING_RECORDS: &str = "service list";
 
 /// The supervisors of the service in `app`, on the first two nodes.
 #[derive(Debug)]
 pub(super) struct Service {
     former: PathBuf,
-    level: Level,
     supervisors: Vec<Child>,
 }
 
 impl Service {
-    /// Starts it with the client of a release that has this level; `None` if that has no services.
-    pub(super) fn start(cluster: &Cluster, former: &Path, level: Level) -> Option<Self> {
-        (level >= Level::UNTRACK && cluster.count() >= 3).then(|| {
+    /// Starts it with the client of a release; `None` if the cluster is too small for it.
+    pub(super) fn start(cluster: &Cluster, former: &Path) -> Option<Self> {
+        (cluster.count() >= 3).then(|| {
             let mut service =
-                Self { former: former.with_file_name("pickbox"), level, supervisors: Vec::new() };
+                Self { former: former.with_file_name("pickbox"), supervisors: Vec::new() };
             fs::create_dir(cluster.path(0, "app")).expect("a directory");
             service.supervise(cluster, &service.former.clone());
             work(cluster, "echo former >turn");
@@ -94,13 +92,6 @@ impl Service {
         cluster.await_content("app/turn", "former\nupgraded\n");
         self.supervise(cluster, &tool_program());
         work(cluster, "mkdir many; for i in $(seq 500); do echo $i >many/$i; done");
-        let has_former_defaults = cluster.pickbox(0, &["rule", "list"]).0.contains("0.4");
-        assert_eq!(has_former_defaults, self.level == Level::UNTRACK);
-        if has_former_defaults {
-            assert_eq!(cut_mode(cluster), Some(CutMode::Off));
-            self.read(cluster, "app");
-            cluster.assert_prints(0, &["rule", "unset", "/app", "defaults"], 0, &[]);
-        }
         cluster.await_that("cuts", |cluster| cut_mode(cluster) == Some(CutMode::On));
         cluster.assert_prints(0, &["rule", "set", "/app", "open=skip"], 0, &[]);
         self.read(cluster, "open=skip");
@@ -115,8 +106,7 @@ impl Service {
 
     /// The former client understands all answers, and its status has this text.
     fn read(&self, cluster: &Cluster, text: &str) {
-        let newer = (self.level >= Level::SERVICES).then_some(READING_RECORDS);
-        for line in READING.into_iter().chain(newer) {
+        for line in READING {
             let mut client = Command::new(&self.former);
             client
                 .args(line.split(' '))

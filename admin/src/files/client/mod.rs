@@ -305,7 +305,7 @@ impl Client {
     /// All locks that are held, the oldest first.
     ///
     /// # Errors
-    /// See [`Client::stat`]. The code is `unknown-command` if the node is older than 0.4.0.
+    /// See [`Client::stat`].
     pub fn locks(&mut self) -> Result<Vec<LockReport>, FileError> {
         parse(&self.ask(&FileCommand::Locks, &[])?)
     }

@@ -36,7 +36,7 @@ impl Client {
     /// # Errors
     /// See [`FileError`].
     pub fn status(&mut self, timeout: Duration) -> Result<StatusReport, FileError> {
-        // Nodes of 0.1.0 and 0.2.0 do not escape their messages.
+        // Whatever answers at that port must not write to the terminal.
         parse(&self.read_line("STATUS json", timeout)?).map(StatusReport::escaped)
     }
 
@@ -63,7 +63,7 @@ impl Client {
     }
 
     /// Waits until the node's folder, or every member's, shows the changes of a path up to an index (default: the
-    /// latest). Returns that index. The timeout is rounded up to seconds. Nodes up to 0.2.0 wait for their whole folder.
+    /// latest). Returns that index. The timeout is rounded up to seconds.
     ///
     /// # Errors
     /// See [`FileError`]. The code is `timed-out`, or `blocked` if a person has to help. There is no retry, since the

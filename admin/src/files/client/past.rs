@@ -94,7 +94,7 @@ impl ChangeWalk {
 /// Why the exact past cannot answer a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoPast {
-    /// There is none: the node is older than 0.3.0 or a mirror, or the upgrade of its cluster is not finished.
+    /// There is none: the node is a mirror, or the upgrade of its cluster is not finished.
     NotRecorded,
     /// It begins after the moment that was asked for.
     TooEarly,
@@ -131,7 +131,7 @@ impl Client {
         if self.takes_trees && has_contents {
             let query = PastQuery::WithTrees(Box::new(query.clone()));
             match self.ask(&FileCommand::Past { query, freshness }, &[]) {
-                // Mirrors and daemons before 0.6.0 have no trees. Any other mistake is refused again below.
+                // Mirrors have no trees. Any other mistake is refused again below.
                 Err(error) if error.has(Code::BadRequest) => self.takes_trees = false,
                 answer => return answer,
             }
@@ -161,7 +161,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`FileError`]. The code is `compacted` for a moment before the exact past, `blocked` while the cluster
-    /// records none, and `unknown-command` if the node is older than 0.3.0. [`NoPast::of`] interprets them.
+    /// records none, and `unknown-command` if the node is a mirror. [`NoPast::of`] interprets them.
     pub fn moment(&mut self, at: &At, freshness: Freshness) -> Result<Moment, FileError> {
         parse(&self.ask_past(PastQuery::Moment(at.clone()), freshness)?)
     }
@@ -202,8 +202,7 @@ impl Client {
         Ok(noted_page(&answer)?.page)
     }
 
-    /// A page of changes with their notes. A node of 0.3.0 has neither notes nor times, and lists all changes in place
-    /// of those of jobs.
+    /// A page of changes with their notes.
     ///
     /// # Errors
     /// See [`Client::moment`].
@@ -213,18 +212,13 @@ impl Client {
         scope: ChangeScope,
         freshness: Freshness,
     ) -> Result<NotedPage, FileError> {
-        noted_page(&match self.ask_past(PastQuery::NotedChanges(query.clone(), scope), freshness) {
-            Err(error) if error.has(Code::BadRequest) => {
-                self.ask_past(PastQuery::Changes(query.clone()), freshness)?
-            }
-            answer => answer?,
-        })
+        noted_page(&self.ask_past(PastQuery::NotedChanges(query.clone(), scope), freshness)?)
     }
 
     /// Whether `pickbox forget` has removed a content, as far as the node knows.
     ///
     /// # Errors
-    /// See [`FileError`]. The code is `bad-request` if the node is of 0.3.0.
+    /// See [`FileError`].
     pub fn is_forgotten(&mut self, content: ContentId) -> Result<bool, FileError> {
         parse(&self.ask_past(PastQuery::IsForgotten(content), Freshness::Local)?)
     }

@@ -13,7 +13,7 @@ impl Client {
     /// is not taken for that of the next message.
     ///
     /// # Errors
-    /// See [`Client::stat`]. The code is `unknown-command` if the node is older than 0.5.0.
+    /// See [`Client::stat`].
     pub fn pause_service(
         &mut self,
         message: &PauseMessage,

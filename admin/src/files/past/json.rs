@@ -323,7 +323,7 @@ pub struct SnapshotList {
     pub cuts: Vec<SnapshotTime>,
 }
 
-/// That answer as it is sent. A client of 0.4.0 does not know the kind `held`, so pins travel as manual snapshots.
+/// That answer as it is sent. The protocol lists pins as manual snapshots, and names them in `pins`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotsReport {
     snapshots: Vec<NamedSnapshot>,
@@ -346,19 +346,11 @@ impl From<SnapshotList> for SnapshotsReport {
     }
 }
 
-impl SnapshotsReport {
-    /// The same list, in which the pins have the kind `held`.
-    pub(crate) fn with_held_kind(mut self) -> Self {
-        for snapshot in self.snapshots.iter_mut().filter(|it| self.pins.contains(&it.name)) {
+impl From<SnapshotsReport> for SnapshotList {
+    fn from(SnapshotsReport { mut snapshots, schedule, cuts, pins }: SnapshotsReport) -> Self {
+        for snapshot in snapshots.iter_mut().filter(|it| pins.contains(&it.name)) {
             snapshot.kind = SnapshotKind::Held;
         }
-        self
-    }
-}
-
-impl From<SnapshotsReport> for SnapshotList {
-    fn from(report: SnapshotsReport) -> Self {
-        let SnapshotsReport { snapshots, schedule, cuts, .. } = report.with_held_kind();
         Self { snapshots, schedule, cuts }
     }
 }

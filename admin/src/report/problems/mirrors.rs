@@ -61,12 +61,6 @@ fn of_mirror(
     let of_report = reports().find(|it| Some(it.ms_ago) == mirror.heard_ms_ago);
     let hooks = of_report.map_or_default(|it| it.failing_hooks.as_slice());
     all.extend(hooks.iter().flat_map(|hook| of_hook(name, hook)));
-    // A node of 0.3.0 passes on only this summary.
-    let summary = mirror.hooks.as_ref().and_then(|hooks| hooks.failure.clone());
-    if hooks.is_empty() && summary.is_some() {
-        let text = "a hook of the mirror is failing: run `pickbox hook list` on that host";
-        all.push(Problem::new(ProblemKind::HookFailed, name, text).with_detail(summary));
-    }
     all
 }
 
@@ -130,10 +124,9 @@ mod tests {
         let contacts = [MirrorContact { failing_hooks, ..contact(true, 5) }];
         let troubled = MirrorStatus { hooks, ..mirror(Some(5)) };
         assert_eq!(
-            ids(troubled.clone(), &contacts),
+            ids(troubled, &contacts),
             ["hook-failed,mirror=edge,hook=nginx", "hook-invalid,mirror=edge,hook=php"]
         );
-        assert_eq!(ids(troubled, &[]), ["hook-failed,mirror=edge"], "served by 0.3.0");
         assert_eq!(ids(mirror(Some(1)), &contacts), [""; 0]);
     }
 

@@ -27,7 +27,7 @@ pub(super) use self::services::{is_explained, of_absent_host, of_service};
 pub use self::settings::{difference_words, trees_words};
 pub(super) use self::stranded::explain_stranded;
 
-/// Something that needs attention. Daemons up to 0.3.0 send only the first three fields.
+/// Something that needs attention.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Problem {

@@ -32,6 +32,7 @@ fn wording(kind: Kind) -> (&'static str, &'static str, Remedy) {
         Kind::FolderMissing => ("Its folder is missing", "Mount the folder or move it back", Manual),
         Kind::StateAtRisk => ("Its state directory or the data of a service is at risk", "See why on {host}", There("pickbox status")),
         Kind::ExistingFiles => ("Its folder had other files when it joined or returned", "Merge or discard those files", Manual),
+        Kind::UpgradeUnfinished => ("The upgrade is not finished", "Upgrade all hosts, and finish the upgrade", Here("pickbox finish-upgrade")),
         Kind::OldVersion => ("Its version is too old", "Upgrade Pickbox on {host}", Manual),
         Kind::Paused => ("Replication is paused", "Resume it on {host}", There("pickbox resume")),
         Kind::DiskLow => ("Its disk is nearly full", "Free some space", Manual),
@@ -80,7 +81,7 @@ fn wording(kind: Kind) -> (&'static str, &'static str, Remedy) {
         Kind::MirrorStarting => ("The mirror is starting", "Wait until it has all files", Manual),
         Kind::MirrorFailing => ("The mirror cannot follow the cluster", "Read its log on {host}", Manual),
         Kind::MirrorOffline => ("The mirror is offline", "Start it, or revoke it", Manual),
-        Kind::Other | Kind::Unstated => ("Needs attention", "See the details", Here("pickbox status")),
+        Kind::Other => ("Needs attention", "See the details", Here("pickbox status")),
     }
 }
 
@@ -93,10 +94,6 @@ impl StatusReport {
 
     fn summarize(&self, problem: &Problem, adviser: &Adviser) -> Problem {
         let (summary, action, remedy) = match wording(problem.kind) {
-            // A node of 0.3.0 does not say which hook of a mirror it is.
-            _ if problem.kind == Kind::HookFailed && problem.hook.is_none() => {
-                ("A hook failed", "See which on {host}", There("pickbox hook list"))
-            }
             _ if problem.id().is_one_copy() => (
                 "Only one copy is known to be current",
                 "Stop no host until both copies are current",

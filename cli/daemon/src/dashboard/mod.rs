@@ -85,7 +85,6 @@ impl Dashboard {
         let value = match request {
             FolderRequest::Status => {
                 let status = fetch_status(daemon)?;
-                let status = status.with_kinds();
                 let status = if rights == Rights::None { status.without_names() } else { status };
                 let adviser = Adviser::of(&status);
                 let status = status.advised(&adviser);

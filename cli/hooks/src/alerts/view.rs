@@ -34,7 +34,7 @@ impl ClusterView {
         if report.is_err() && !is_requested && is_undone() {
             return None;
         }
-        let report = report.map(|it| without_hook(it.with_kinds(), &hook.name));
+        let report = report.map(|it| without_hook(it, &hook.name));
         let has_services = report.iter().flat_map(|it| &it.writers).any(|it| it.service.is_some());
         let services = if has_services {
             fetch_listed(&hook.target, Freshness::Local)

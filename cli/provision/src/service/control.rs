@@ -127,7 +127,6 @@ impl FoundService {
     /// Stops the service, and waits until all its changes are in the log.
     pub(super) fn stop(&self, timeout: Duration) -> Result<ServiceRecord, CliError> {
         self.refuse_own_job()?;
-        self.require_obedience()?;
         self.order(ServiceAction::Stop)?;
         let is_over =
             |it: &ServiceRecord| Ok(it.running().is_none() || it.order != ServiceOrder::Stop);
@@ -204,7 +203,6 @@ impl FoundService {
     fn carry_out_move(&self, node: &str, timeout: Duration) -> Result<ServiceRecord, CliError> {
         let until = after(timeout);
         self.refuse_own_job()?;
-        self.require_obedience()?;
         let before = self.require_standby(node)?;
         self.order(ServiceAction::Move(node.to_owned()))?;
         let is_moving = |it: &ServiceRecord| matches!(it.order, ServiceOrder::Move { .. });
@@ -300,19 +298,6 @@ impl FoundService {
             if former.is_none_or(|it| it.end.is_none()) && (has_failed || has_crashed) {
                 return Err(self.failure(&failed_turn::words(self, now, turn)?));
             }
-        }
-        Ok(())
-    }
-
-    /// An upgrade leaves the supervisor running, and one of 0.4.0 would never carry an order out.
-    fn require_obedience(&self) -> Result<(), CliError> {
-        let is_deaf =
-            |it: &ServiceRecord| it.running().is_some_and(|turn| turn.phase == TurnPhase::Claimed);
-        if is_deaf(&self.watch(after(REACTION), |it| Ok(!is_deaf(it)))?) {
-            return Err(self.failure(
-                "runs under a `pickbox own` of an earlier version, which takes no orders. Restart that on each host, \
-                 the standbys first",
-            ));
         }
         Ok(())
     }

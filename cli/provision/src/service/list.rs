@@ -89,9 +89,7 @@ fn folders(shared: &SharedFlags) -> Result<Vec<Session>, CliError> {
 }
 
 fn services_of(session: &Session, shared: &SharedFlags) -> Result<Vec<Listed>, CliError> {
-    // A daemon up to 0.6.0 reports the states as they were last committed.
-    let report = session.status()?.clone().without_doubtful_states();
-    let report = report.advised(&session.adviser(shared));
+    let report = session.status()?.clone().advised(&session.adviser(shared));
     let services = fetch_listed(session.target(), Freshness::Local).unwrap_or_default();
     let listed = |status: &WriterStatus| {
         let own = services.iter().find(|it| it.record.directory.to_string() == status.directory);

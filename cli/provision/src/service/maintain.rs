@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::Code;
 use pickbox_base::exit::CliError;
 use pickbox_base::text::output::{show_json, show_text};
 use pickbox_base::text::subject::advised;
@@ -123,14 +122,7 @@ fn end(service: &FoundService) -> Result<String, CliError> {
 }
 
 fn order(service: &FoundService, step: MaintenanceStep) -> Result<(), CliError> {
-    match service.order(ServiceAction::Maintain(step)) {
-        // A daemon up to 0.6.0 cannot parse it.
-        Err(error) if error.code() == Some(Code::BadRequest) => Err(service.failure(
-            "cannot have maintenance yet, because the daemon is of an earlier version. Upgrade all hosts, then run \
-             `pickbox finish-upgrade`",
-        )),
-        other => other,
-    }
+    service.order(ServiceAction::Maintain(step))
 }
 
 /// The service as this host's node has it.

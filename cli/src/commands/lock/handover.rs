@@ -13,10 +13,8 @@ use pickbox_admin::{Code, StatusReport};
 use pickbox_base::exit::CliError;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::barrier::{Barrier, PAUSE, TIMEOUT_MIN, is_about_files};
-use pickbox_client::is_older;
 use pickbox_supervisor::start_without_signals;
 use pickbox_support::clock;
-use pickbox_types::level::Version;
 use pickbox_types::name::RelPath;
 
 use super::bystanders::Bystanders;
@@ -69,7 +67,6 @@ impl Handover {
 
     fn ask_locked(&mut self) -> Result<(), CliError> {
         match self.step.pass(&self.target, &self.locked, self.until) {
-            Err(CliError::Refused { code, .. }) if is_about_files(code) && self.is_old() => Ok(()),
             Err(error @ CliError::Refused { code: Code::Partial, .. }) => {
                 let is_excused =
                     |it: &mut Bystanders| it.are_all_that_is_left(&self.target, &self.locked);
@@ -123,11 +120,6 @@ impl Handover {
             so_far(outcome(has_stale_database));
             std::thread::sleep(PAUSE);
         }
-    }
-
-    /// Whether the daemon is too old to tell the locked path from the rest of the folder.
-    fn is_old(&self) -> bool {
-        fetch_status(&self.target).is_ok_and(|report| is_older(&report.version, Version(0, 3, 0)))
     }
 
     /// The number of files that the node can still deal with by itself; `None` if it does not know them all yet.

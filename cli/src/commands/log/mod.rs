@@ -342,11 +342,7 @@ fn displaced(
     if is_file {
         return Ok(own);
     }
-    match of_directory(node) {
-        // A node of 0.1.0 has no history of directories.
-        Err(CliError::Refused { code: Code::UnknownCommand, .. }) if !path.is_root() => Ok(own),
-        other => other.map(|versions| versions.unwrap_or(own)),
-    }
+    Ok(of_directory(node)?.unwrap_or(own))
 }
 
 fn add_versions(lines: &mut Vec<LogLine>, versions: Vec<VersionReport>, filter: &LogFilter<'_>) {

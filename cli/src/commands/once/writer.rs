@@ -71,8 +71,8 @@ impl<'a> WriterDirectory<'a> {
             }
             match node.client.once(key.as_bytes(), Duration::ZERO, 0) {
                 Err(error) if error.has(Code::Taken) => return Ok(false),
-                // The key is free, or a daemon before 0.6.0 cannot tell.
-                Err(error) if error.has(Code::NotFound) || error.has(Code::BadRequest) => {}
+                // The key is free.
+                Err(error) if error.has(Code::NotFound) => {}
                 Err(error) => return Err(failed(&node.target, error)),
                 Ok(_) => {}
             }

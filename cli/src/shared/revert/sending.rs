@@ -99,7 +99,7 @@ fn not_sent(node: &mut NodeClient, batch: TaskBatch<'_>, error: CliError) -> Not
     })
 }
 
-/// Whether a batch is one task whose content was forgotten on purpose. A node of 0.3.0 cannot tell.
+/// Whether a batch is one task whose content was forgotten on purpose.
 fn is_forgotten(node: &mut NodeClient, batch: TaskBatch<'_>) -> bool {
     let [task] = batch.tasks else { return false };
     task.changes.iter().filter_map(|change| change.written()).any(|body| {

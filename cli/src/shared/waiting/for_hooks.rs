@@ -3,19 +3,16 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use pickbox_admin::StatusReport;
 use pickbox_admin::advice::inert;
 use pickbox_admin::client::Target;
 use pickbox_admin::files::client::Client;
 use pickbox_admin::hooks::{failure_words, state_word};
 use pickbox_admin::node::Scope;
 use pickbox_admin::node_report::{NodeReport, Reached};
-use pickbox_admin::problems::{ProblemKind, of_hooks};
-use pickbox_admin::status::Role;
-use pickbox_admin::{Code, StatusReport};
+use pickbox_admin::problems::{Problem, ProblemKind, of_hooks};
 use pickbox_base::exit::CliError;
-use pickbox_base::text::output::say;
 use pickbox_client::StatusPoll;
-use pickbox_client::services::fetch_rules;
 use pickbox_hooks::recipients::defined_hooks;
 use pickbox_hooks::{Route, unstarted};
 use pickbox_support::clock;
@@ -64,12 +61,9 @@ pub(crate) fn wait(target: &Target, goal: &HookGoal, until: Instant) -> Result<(
         }
         match progress(&nodes, &report.node_id, goal, age_ms) {
             HookProgress::Done => {
-                let [warnings, failures] = missing_services(target, &report, goal);
+                let failures = missing_services(&report, goal);
                 if failures.is_empty() {
-                    for line in warnings {
-                        say(format_args!("pickbox: warning: {line}"));
-                    }
-                    return check_versions(&report, goal.scope);
+                    return Ok(());
                 }
                 // A supervisor that restarts is missing for a moment.
                 if poll.is_late() || age >= SERVICE_PATIENCE {
@@ -117,55 +111,21 @@ fn through_links(target: &Target, report: &StatusReport, goal: &HookGoal) -> Vec
     nodes
 }
 
-/// A line for each host of the goal that lacks a service with files at its path: first for the services that have the
-/// behaviour of 0.4.0, which only cause a warning, and then for the others.
-fn missing_services(target: &Target, report: &StatusReport, goal: &HookGoal) -> [Vec<String>; 2] {
-    let (mut warnings, mut failures) = (Vec::new(), Vec::new());
-    let problems = report.reasons.iter().filter(|it| {
-        it.kind == ProblemKind::ServiceMissing
-            && (goal.scope == Scope::All || it.node_id == report.node_id)
-    });
-    for problem in problems {
+/// A line for each host of the goal that lacks a service with files at its path.
+fn missing_services(report: &StatusReport, goal: &HookGoal) -> Vec<String> {
+    let is_missing = |problem: &&Problem| {
         let writer =
             report.writers.iter().find(|it| Some(&it.directory) == problem.directory.as_ref());
-        match writer.and_then(|it| it.service.as_ref()).map(|it| &it.directory) {
-            Some(directory) if !directory.overlaps(&goal.below) => {}
-            // A client that may only wait cannot read the rules.
-            Some(directory)
-                if fetch_rules(target).is_ok_and(|it| it.has_former_defaults(directory)) =>
-            {
-                warnings.push(problem.to_string());
-            }
-            _ => failures.push(problem.to_string()),
-        }
-    }
-    [warnings, failures]
+        let service = writer.and_then(|it| it.service.as_ref());
+        problem.kind == ProblemKind::ServiceMissing
+            && (goal.scope == Scope::All || problem.node_id == report.node_id)
+            && service.is_none_or(|it| it.directory.overlaps(&goal.below))
+    };
+    report.reasons.iter().filter(is_missing).map(ToString::to_string).collect()
 }
 
 fn listed(text: &str, lines: &[String]) -> CliError {
     CliError::Cluster(format!("{text}:\n  {}", lines.join("\n  ")))
-}
-
-/// Up to 0.2.0, nodes know nothing of hooks. Another such node gets a warning, so that deployments go on during an
-/// upgrade.
-fn check_versions(report: &StatusReport, scope: Scope) -> Result<(), CliError> {
-    if report.role == Role::Mirror {
-        return Ok(());
-    }
-    for NodeReport { node_id, vitals, .. } in &report.nodes {
-        let Some(vitals) = vitals.as_ref().filter(|vitals| vitals.history.is_none()) else {
-            continue;
-        };
-        let text =
-            format!("{node_id} runs version {}, which does not report hooks", vitals.version);
-        if *node_id == report.node_id {
-            return Err(CliError::Refused { code: Code::Unsupported, text });
-        }
-        if scope == Scope::All {
-            say(format_args!("pickbox: warning: {text}."));
-        }
-    }
-    Ok(())
 }
 
 /// Decides how far the hooks are. A report that is older than `age_ms` may lack a hook that was just added.

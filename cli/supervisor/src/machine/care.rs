@@ -153,13 +153,9 @@ impl Care {
 /// The standby that would do better than this host.
 fn refuge<'a>(assignment: &Assignment, readings: &'a Readings) -> Option<&'a String> {
     let record = readings.record.as_ref().filter(|it| it.order != ServiceOrder::Stop)?;
-    let has_same_addresses = |node: &str| {
-        let details = readings.details.as_ref();
-        details.is_none_or(|it| it.condition_on(node).addresses == assignment.setup.addresses)
-    };
-    let differs = |node: &&String| {
-        readings.details.as_ref().is_some_and(|it| it.settings.difference_on(node).is_some())
-    };
+    let has_same_addresses =
+        |node: &str| readings.details.condition_on(node).addresses == assignment.setup.addresses;
+    let differs = |node: &&String| readings.details.settings.difference_on(node).is_some();
     let able = readings.health.standbys.iter().filter(|node| {
         **node != assignment.node
             && record.trouble_on(node) != Some(HostTrouble::FailedToStart)
@@ -209,7 +205,7 @@ mod tests {
             let hosts = [("b".into(), is_marked.then_some(HostTrouble::FailedToStart))].into();
             let readings = Readings {
                 record: Some(ServiceRecord { hosts, ..ServiceRecord::default() }),
-                details: Some(ServiceDetails { conditions, ..ServiceDetails::default() }),
+                details: ServiceDetails { conditions, ..ServiceDetails::default() },
                 health: Health {
                     defect: kind.map(|kind| Defect { kind, text: String::new() }),
                     standbys: Vec::from_iter(stands_by.then(|| "b".into())),

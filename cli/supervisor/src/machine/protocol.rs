@@ -30,8 +30,8 @@ pub struct Readings {
     pub is_terminated: bool,
     /// The cluster's record of the service, as it was last read. During a turn, the driver keeps it up to date.
     pub record: Option<ServiceRecord>,
-    /// Its details, likewise. `None` while the cluster's level has none.
-    pub details: Option<ServiceDetails>,
+    /// Its details, likewise.
+    pub details: ServiceDetails,
     /// Its maintenance, likewise.
     pub maintenance: Option<Maintenance>,
     /// Whether the service and this host can do their job.

@@ -30,7 +30,7 @@ pub(super) fn condition_news(
     context: &Context<'_>,
 ) -> Option<ServiceAction> {
     let condition = HostCondition { ailment, ..context.assignment.setup.clone() };
-    let recorded = context.readings.details.as_ref()?.condition_on(&context.assignment.node);
+    let recorded = context.readings.details.condition_on(&context.assignment.node);
     (recorded != condition).then(|| ServiceAction::Condition(Box::new(condition)))
 }
 

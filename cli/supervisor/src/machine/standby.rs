@@ -286,7 +286,7 @@ impl Standby {
             (context.assignment, context.readings.now, ServiceRecord::default());
         let record = context.readings.record.as_ref().unwrap_or(&unknown);
         let vacancy = self.take_vacancy(record, now);
-        let differences = context.readings.details.iter().flat_map(|it| it.settings.differences());
+        let differences = context.readings.details.settings.differences();
         self.tickets.differing = differences.map(|it| it.node.to_owned()).collect();
         let sight = Sight { assignment, now, record, members, tickets: &self.tickets };
         match self.vacancy.insert(vacancy).judge(&sight) {

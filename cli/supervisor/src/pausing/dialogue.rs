@@ -4,7 +4,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
-use pickbox_admin::Code;
 use pickbox_admin::files::client::{Client, FileError};
 use pickbox_admin::services::PAUSE_ANSWER_MAX;
 use pickbox_base::text::output::say;
@@ -183,13 +182,7 @@ impl Dialogue {
     }
 
     fn send(&mut self, report: &PauseReport) -> Result<PauseAnswer, FileError> {
-        let answer = match self.client.report_pause(report, PAUSE_ANSWER_MAX) {
-            // The daemon is older than this program.
-            Err(error) if matches!(error.code(), Some(Code::UnknownCommand | Code::BadRequest)) => {
-                PauseAnswer::NoTurn
-            }
-            other => other?,
-        };
+        let answer = self.client.report_pause(report, PAUSE_ANSWER_MAX)?;
         self.turn.unanswered = None;
         Ok(answer)
     }

@@ -11,9 +11,6 @@
 //!
 //! A supervisor of 0.5.0 writes the second file for fewer units. So the first one of the other units lets the writer
 //! pass too, where that is possible.
-//!
-//! A supervisor of 0.4.0 cannot open the gate. So while the cluster can go back to that version, only the living
-//! supervisor closes it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
@@ -45,21 +42,11 @@ const CLOSED: &str = "standby";
 /// Its name while the gate is open.
 const OPEN: &str = "writer";
 /// The names of the symlinks.
-const LINKS: [&str; 2] = ["enabled", ALIVE];
-const ALIVE: &str = "supervisor";
+const LINKS: [&str; 2] = ["enabled", "supervisor"];
 /// The script that `pickbox-own@` runs if the supervisor dies during a turn.
 const KILL_SCRIPT: &str = "kill";
 /// This file exists if systemd has read the drop-in files.
 const LOADED: &str = "loaded";
-
-/// For how long systemd refuses a unit on a standby.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GateSpan {
-    /// While this process runs.
-    Process,
-    /// Also while `pickbox-own@` is enabled.
-    Lasting,
-}
 
 /// The gate of one unit. Dropping it removes the drop-in files, unless `pickbox-own@` is enabled.
 #[derive(Debug)]
@@ -120,14 +107,9 @@ impl Gate {
     }
 
     /// Gives the service units their conditions.
-    pub(super) fn install(
-        &mut self,
-        service_units: &ServiceUnits,
-        span: GateSpan,
-    ) -> Result<(), CliError> {
+    pub(super) fn install(&mut self, service_units: &ServiceUnits) -> Result<(), CliError> {
         let host = Host::real();
-        let links = if span == GateSpan::Lasting { &LINKS[..] } else { &[ALIVE] };
-        let obstacles = links.iter().map(|name| self.at(CLOSED).join(name));
+        let obstacles = LINKS.iter().map(|name| self.at(CLOSED).join(name));
         let conditions: Vec<_> = obstacles.map(|it| format!("!{}", it.display())).collect();
         let text = drop_in_text(&self.unit, &conditions);
         let gated: BTreeSet<_> =
@@ -153,10 +135,7 @@ impl Gate {
                 host.write_file(&path, &text)?;
             }
         }
-        if span == GateSpan::Process {
-            // Version 0.5.0 wrote them at any level.
-            self.covered.iter().for_each(|it| remove_drop_in(&boot_drop_in(it)));
-        } else if self.covers_boot
+        if self.covers_boot
             && let Err(error) = cover_boot(&host, &self.unit, service_units)
         {
             self.covers_boot = false;

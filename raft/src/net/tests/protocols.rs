@@ -13,7 +13,6 @@ use super::handshake::{dial, hear, write};
 use super::rig::{
     Node, Order, PATIENCE, identity, key, keys, listen, members, mesh, node, wait_until,
 };
-use crate::bulk::BulkEvent;
 use crate::net::frame::{Frame, FrameKind, Phase};
 use crate::net::hello::{self, HandshakeRefusal, Hello, Purpose, Welcome};
 use crate::net::protocol::{ProgramVersion, Protocol};
@@ -26,16 +25,6 @@ use crate::runs::Lineage;
 const FIRST: &[Protocol] = &[Protocol::V3];
 /// The protocols of this version.
 const THIS: &[Protocol] = &Protocol::SUPPORTED;
-
-/// When protocol 4 is required.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Required {
-    Never,
-    /// Before there is a connection.
-    Before,
-    /// While there is one.
-    After,
-}
 
 /// The outcome of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,12 +40,6 @@ fn names(spoken: &[Protocol]) -> Vec<Vec<u8>> {
     spoken.iter().map(|protocol| protocol.name()).collect()
 }
 
-/// Requires protocol 4, and waits until that is done.
-fn require(by: &Node) {
-    by.order(Order::Require(Protocol::V4));
-    by.traffic();
-}
-
 fn say(line: &mut Secured<TcpStream>, frame: Option<Frame>) {
     let frame = frame.expect("small");
     write(line, &[&frame.header[..], &frame.payload].concat());
@@ -70,10 +53,6 @@ fn one_and_a_listener(start: fn(TcpListener, &[SocketAddr; 2]) -> Node) -> (Node
 
 fn for_consensus(listener: TcpListener, addresses: &[SocketAddr; 2]) -> Node {
     Node::without_bulk(identity(1, addresses[0]), listener, &members(addresses))
-}
-
-fn for_both(listener: TcpListener, addresses: &[SocketAddr; 2]) -> Node {
-    Node::start(identity(1, addresses[0]), listener, &members(addresses))
 }
 
 /// Node 2 dials a node and gets its answer.
@@ -96,18 +75,12 @@ fn dial_as_two(
     }
 }
 
-fn dialed_by(spoken: &[Protocol], required: Required) -> Outcome {
+fn dialed_by(spoken: &[Protocol]) -> Outcome {
     let (one, listener) = one_and_a_listener(for_consensus);
-    if required == Required::Before {
-        require(&one);
-    }
     let mut line = match dial_as_two(&one, (spoken, Purpose::Consensus), &listener) {
         Ok(line) => line,
         Err(refusal) => return Outcome::Refused(refusal),
     };
-    if required == Required::After {
-        require(&one);
-    }
     let message = Frame::new(FrameKind::Control, b"on".to_vec()).unwrap();
     // The other end may be closed.
     let bytes = [&message.header[..], &message.payload].concat();
@@ -154,29 +127,19 @@ fn welcome() -> Welcome {
     Welcome { node: node(2), name: "node2".to_owned(), incarnation: Incarnation::new(5) }
 }
 
-fn dials(spoken: &[Protocol], required: Required) -> Outcome {
+fn dials(spoken: &[Protocol]) -> Outcome {
     let (one, listener) = one_and_a_listener(for_consensus);
-    if required == Required::Before {
-        require(&one);
-    }
     let mut line = accept_as_two(&listener, spoken);
     if welcome_as_two(&mut line).is_none() {
         return Outcome::Ends;
     }
     one.expect(|incoming| *incoming == TransportEvent::Up(node(2)));
     let agreed = line.agreed().unwrap();
-    let told = (agreed >= Protocol::V4).then(|| ProgramVersion::own().to_string());
+    let told = Some(ProgramVersion::own().to_string());
     assert_eq!(version_of_two(&one), told, "what the application is told");
-    if required == Required::After {
-        require(&one);
-    }
     one.order(Order::Send(node(2), FrameKind::Control, b"on".to_vec()));
-    if hear(&mut line, Phase::Consensus).is_some() {
-        return Outcome::Talks(agreed);
-    }
-    one.expect(|incoming| *incoming == TransportEvent::Down(node(2)));
-    assert_eq!(version_of_two(&one), None, "it is not connected");
-    Outcome::Ends
+    assert!(hear(&mut line, Phase::Consensus).is_some());
+    Outcome::Talks(agreed)
 }
 
 fn version_of_two(by: &Node) -> Option<String> {
@@ -185,52 +148,20 @@ fn version_of_two(by: &Node) -> Option<String> {
     answer.recv_timeout(PATIENCE).expect("an answer")
 }
 
-/// A cluster is upgraded node by node. Each pair of nodes uses the newest protocol that both
-/// support, in both directions, until a newer one is required.
 #[test]
-fn neighbouring_versions_talk_until_a_newer_protocol_is_required() {
-    let (old, new) = (Outcome::Talks(Protocol::V3), Outcome::Talks(Protocol::NEWEST));
-    let refused = Outcome::Refused(HandshakeRefusal::Version { ours: 4 });
-    for (them, required, when_they_dial, when_they_are_dialed) in [
-        (FIRST, Required::Never, &old, &old),
-        (FIRST, Required::Before, &refused, &Outcome::Ends),
-        (FIRST, Required::After, &Outcome::Ends, &Outcome::Ends),
-        (THIS, Required::Never, &new, &new),
-        (THIS, Required::Before, &new, &new),
-        (THIS, Required::After, &new, &new),
-    ] {
-        let case = format!("a node that speaks {them:?}, required: {required:?}");
-        assert_eq!(&dialed_by(them, required), when_they_dial, "dialed by {case}");
-        assert_eq!(&dials(them, required), when_they_are_dialed, "dials {case}");
+fn a_member_with_an_old_protocol_is_refused() {
+    assert_eq!(dialed_by(THIS), Outcome::Talks(Protocol::NEWEST));
+    assert_eq!(dials(THIS), Outcome::Talks(Protocol::NEWEST));
+    for old in [FIRST, &[Protocol::V5, Protocol::V4]] {
+        assert_eq!(dialed_by(old), Outcome::Refused(HandshakeRefusal::Version { ours: 6 }));
+        assert_eq!(dials(old), Outcome::Ends);
     }
 }
 
-/// Connections for contents end like the others, in both directions.
-#[test]
-fn what_is_required_holds_for_contents_too() {
-    let (one, listener) = one_and_a_listener(for_both);
-    let mut lines = [accept_as_two(&listener, FIRST), accept_as_two(&listener, FIRST)];
-    let purposes = lines.each_mut().map(|line| welcome_as_two(line).unwrap().purpose);
-    assert!(purposes.contains(&Purpose::Bulk), "{purposes:?}");
-    let mut dialed = dial_as_two(&one, (FIRST, Purpose::Bulk), &listener).expect("welcome");
-    one.expect_event(&BulkEvent::Up(node(2)));
-    require(&one);
-    one.expect_event(&BulkEvent::Down(node(2)));
-    assert_eq!(hear(&mut dialed, Phase::AwaitWelcome), None);
-    for line in &mut lines {
-        assert_eq!(hear(line, Phase::Bulk), None);
-    }
-}
-
-/// A requirement is never reduced. It does not apply to surveys, because `pickbox recover` takes a
-/// node that does not answer for lost.
+/// `pickbox recover` takes a node that does not answer for lost.
 #[test]
 fn a_survey_is_answered_in_any_protocol() {
     let (one, listener) = one_and_a_listener(for_consensus);
-    require(&one);
-    one.order(Order::Require(Protocol::V3));
-    let refused = dial_as_two(&one, (FIRST, Purpose::Consensus), &listener).map(drop);
-    assert_eq!(refused, Err(HandshakeRefusal::Version { ours: 4 }));
     assert!(dial_as_two(&one, (FIRST, Purpose::Survey), &listener).is_ok());
     one.expect(|incoming| matches!(incoming, TransportEvent::Survey(_)));
 }

@@ -19,7 +19,6 @@ use crate::net::acceptor::HandshakeAcceptor;
 use crate::net::frame::FrameKind;
 use crate::net::hello::{LocalNode, Runs};
 use crate::net::probe::everywhere;
-use crate::net::protocol::Protocol;
 use crate::net::transport::{Traffic, Transport, TransportEvent, WAKER};
 use crate::net::trust::Logged;
 use crate::net::waker::Waker;
@@ -90,8 +89,6 @@ pub(crate) enum Order {
     /// This member reports these members.
     Vouch(NodeId, Vouched),
     Traffic(Sender<Traffic>),
-    /// Refuse older protocols.
-    Require(Protocol),
     /// Ask for the program version of this member.
     Version(NodeId, Sender<Option<String>>),
 }
@@ -242,7 +239,6 @@ fn turn(
             }
             Order::Vouch(by, vouched) => transport.vouch(by, vouched, &mut incoming),
             Order::Traffic(reply) => drop(reply.send(transport.traffic())),
-            Order::Require(oldest) => transport.require(oldest, &mut incoming),
             Order::Version(of, reply) => drop(reply.send(transport.version(of))),
         }
     }

@@ -42,7 +42,7 @@ use self::pulls::Pulls;
 use self::staged::StagedSet;
 use self::window::Window;
 use self::windows::Windows;
-use super::message::{Dialect, Message, PageForm, Source};
+use super::message::{Message, PageForm, Source};
 use super::{ContentCommand, ContentEvent, EndedOffer};
 
 /// How often the machine looks for stalled transfers while anything is under way.
@@ -58,7 +58,6 @@ pub const UNSENT_ENDS_MAX: usize = 1024;
 struct PeerState {
     /// Whether messages can be sent.
     up: bool,
-    dialect: Dialect,
     windows: Windows,
     /// See [`Message::Load`].
     processor_wait: Duration,
@@ -128,7 +127,7 @@ impl Machine {
         self.now = self.now.max(now);
         match input {
             Input::Command(command) => self.command(command),
-            Input::Up(peer, dialect) => self.up(peer, dialect),
+            Input::Up(peer) => self.up(peer),
             Input::Down(peer) => self.down(peer),
             Input::Message { from, message, payload_bytes, transit } => {
                 self.peer(from).last_message = now;
@@ -262,14 +261,11 @@ impl Machine {
     }
 
     /// The peer is connected in both directions. Earlier messages of either side may be lost.
-    fn up(&mut self, peer: NodeId, dialect: Dialect) {
+    fn up(&mut self, peer: NodeId) {
         let now = self.now;
         let state = self.peer(peer);
-        (state.up, state.dialect, state.processor_wait) = (true, dialect, Duration::ZERO);
-        state.windows.usual = match dialect {
-            Dialect::WholeFiles => Window::default(),
-            Dialect::Chunks | Dialect::Patches => Window::adaptive(),
-        };
+        (state.up, state.processor_wait) = (true, Duration::ZERO);
+        state.windows.usual = Window::default();
         state.last_message = now;
         state.hello_state = HelloState::Missing;
         self.send(peer, Message::Hello(self.incarnation));
@@ -329,13 +325,6 @@ impl Machine {
     fn send(&mut self, to: NodeId, message: Message) {
         if self.is_up(to) {
             self.actions.push(Action::Send(to, message));
-        }
-    }
-
-    /// Sends a message of [`Dialect::Chunks`] that other peers can do without.
-    fn send_if_understood(&mut self, to: NodeId, message: Message) {
-        if self.peer(to).dialect >= Dialect::Chunks {
-            self.send(to, message);
         }
     }
 

@@ -123,7 +123,7 @@ impl Machine {
         let reading = offer.request.reading;
         self.send(peer, Message::Offer { id, size, content });
         if let Some(path) = path {
-            self.send_if_understood(peer, Message::About { id, path, basis });
+            self.send(peer, Message::About { id, path, basis });
         }
         if let Reading::Patch(version) = reading {
             self.send(peer, Message::Patch { id, version });

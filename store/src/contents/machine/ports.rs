@@ -8,7 +8,7 @@ use pickbox_types::content_id::ContentId;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::stat::Stat;
 
-use crate::contents::message::{Dialect, Message, OfferId, OfferRefusal, PageForm, Source};
+use crate::contents::message::{Message, OfferId, OfferRefusal, PageForm, Source};
 use crate::contents::{ContentCommand, ContentEvent, OfferedFile, Reading, Ticket};
 
 /// A content that is being written to staging.
@@ -149,7 +149,7 @@ pub enum Input {
     /// A command of the engine.
     Command(ContentCommand),
     /// The peer is connected: messages can be sent to it.
-    Up(NodeId, Dialect),
+    Up(NodeId),
     /// The peer is not connected any more.
     Down(NodeId),
     /// A message of a peer.

@@ -23,7 +23,7 @@ impl Machine {
             }
         }
         for (origin, progress) in news {
-            self.send_if_understood(origin, progress);
+            self.send(origin, progress);
         }
     }
 

@@ -12,7 +12,7 @@ use pickbox_types::zones::Zone;
 use super::pull::{Pull, PullStage};
 use super::window::Sample;
 use super::{Action, Machine, PullKey, Transit};
-use crate::contents::message::{Dialect, Message, Source};
+use crate::contents::message::{Message, Source};
 
 /// How long a peer may send no piece, or no page, before it is asked again.
 const REQUEST_STALL: Duration = Duration::from_secs(5);
@@ -41,10 +41,7 @@ impl Machine {
         };
         let (peer, source, offset) = (pull.from, pull.source, pull.listed);
         pull.list_asked_at = self.now;
-        match self.peers.get(&peer).map(|peer| peer.dialect) {
-            Some(Dialect::WholeFiles) | None => pull.want_unlisted(),
-            Some(_) => self.send(peer, Message::GetChunks { source, offset }),
-        }
+        self.send(peer, Message::GetChunks { source, offset });
     }
 
     /// The summary of a page came, and matched no list here. The worker turns the others into pages.

@@ -59,8 +59,6 @@ pub(super) struct Window {
     proven_bytes: u64,
     /// The delays of the rounds with a queue since a piece was last fast.
     doubt: Duration,
-    /// Whether the peer tells how long it took to answer.
-    adapts: bool,
     /// Whether the limit of the link was met since it was drained: from then on the window grows slowly.
     has_shrunk: bool,
     /// The least delay since the link was last drained, and in the two periods before.
@@ -80,19 +78,11 @@ pub(super) struct Window {
 }
 
 impl Default for Window {
-    /// The largest window, for good.
     fn default() -> Self {
-        Self { bytes: WINDOW_BYTES_MAX, adapts: false, ..Self::adaptive() }
-    }
-}
-
-impl Window {
-    pub(super) fn adaptive() -> Self {
         Self {
             bytes: WINDOW_BYTES_FIRST,
             proven_bytes: 0,
             doubt: Duration::ZERO,
-            adapts: true,
             has_shrunk: false,
             bases: [Duration::MAX; 3],
             drained_at: None,
@@ -105,10 +95,12 @@ impl Window {
             resumes_at: None,
         }
     }
+}
 
+impl Window {
     /// The length of the next request, if there is room for one beside `unanswered` bytes.
     pub(super) fn admit(&mut self, unanswered: u64, now: Duration) -> Option<u64> {
-        if self.adapts && self.drained_at.is_none_or(|at| now >= at + BASE_LIFE) {
+        if self.drained_at.is_none_or(|at| now >= at + BASE_LIFE) {
             if unanswered > 0 {
                 return None;
             }
@@ -134,7 +126,7 @@ impl Window {
 
     /// Whether it has grown since its start.
     pub(super) fn is_wide(&self) -> bool {
-        self.adapts && self.bytes > WINDOW_BYTES_FIRST
+        self.bytes > WINDOW_BYTES_FIRST
     }
 
     /// So many of the admitted bytes were requested.
@@ -144,9 +136,6 @@ impl Window {
 
     /// A piece came.
     pub(super) fn answered(&mut self, piece: &Sample, now: Duration) {
-        if !self.adapts {
-            return;
-        }
         self.note_speed(piece);
         let [newest, ..] = &mut self.bases;
         *newest = piece.delay.min(*newest);
@@ -216,10 +205,8 @@ impl Window {
 
     /// Nothing came for seconds. The pieces may still be queued, so few are requested again.
     pub(super) fn stalled(&mut self) {
-        if self.adapts {
-            (self.bytes, self.proven_bytes, self.has_shrunk) = (WINDOW_BYTES_MIN, 0, false);
-            self.headroom = Headroom::default();
-        }
+        (self.bytes, self.proven_bytes, self.has_shrunk) = (WINDOW_BYTES_MIN, 0, false);
+        self.headroom = Headroom::default();
     }
 
     /// The delay over the empty link.
@@ -288,8 +275,7 @@ mod tests {
         }
 
         fn run(&self, round_trip: impl Fn(Duration) -> Duration) -> Outcome {
-            let mut ends: Vec<_> =
-                (0..self.transfers).map(|_| (Window::adaptive(), 0, 0)).collect();
+            let mut ends: Vec<_> = (0..self.transfers).map(|_| (Window::default(), 0, 0)).collect();
             let ([mut now, mut message_at], mut free_at) = ([START; 2], Duration::ZERO);
             let (mut under_way, mut waits) = (VecDeque::new(), Vec::new());
             let credit = self.time_of(self.burst);
@@ -433,7 +419,7 @@ mod tests {
 
     /// The length of a request after one quick piece and twenty that took so long.
     fn piece_after_delays(delay: Duration) -> Option<u64> {
-        let (mut window, mut now) = (Window::adaptive(), START);
+        let (mut window, mut now) = (Window::default(), START);
         window.admit(0, now);
         for delay in [Duration::from_micros(200)].into_iter().chain([delay; 20]) {
             let (len, asked_at) = (PROOF_BYTES_MIN, now);

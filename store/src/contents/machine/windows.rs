@@ -77,7 +77,7 @@ mod tests {
 
     /// TCP sends `bytes_per_s`, and repeats a packet in every `lost_every` bytes.
     fn run(bytes_per_s: u64, lost_every: u64) -> Run {
-        let mut windows = Windows { usual: Window::adaptive(), ..Windows::default() };
+        let mut windows = Windows::default();
         let mut under_way = VecDeque::new();
         let mut now = Duration::ZERO;
         let mut sent_at = Duration::ZERO;

@@ -392,10 +392,9 @@ impl ContentWorker {
     fn bulk_event(&mut self, event: BulkEvent) {
         match event {
             BulkEvent::Up(peer) => {
-                let dialect = self.parts.wire.dialect(peer);
-                self.links.insert(peer, Link::new(dialect));
+                self.links.insert(peer, Link::default());
                 self.patches.reconnected(peer);
-                self.input(Input::Up(peer, dialect), &[]);
+                self.input(Input::Up(peer), &[]);
             }
             BulkEvent::Down(peer) => {
                 self.links.remove(&peer);

@@ -15,7 +15,7 @@ use super::pacer::Pacer;
 use super::processor_wait::ProcessorWait;
 use crate::contents::chunks::{Chunk, encode_page};
 use crate::contents::machine::Input;
-use crate::contents::message::{Dialect, Message, Source, encode};
+use crate::contents::message::{Message, Source, encode};
 use crate::contents::{SMALL_BATCH_BYTES, envelope};
 
 /// Messages that may wait for one peer. If there are more, all are dropped, and the peer must ask again.
@@ -26,7 +26,6 @@ const FLUSH_BYTES: usize = 256 * 1024;
 /// The queue for one peer.
 #[derive(Debug, Default)]
 pub(super) struct Link {
-    dialect: Dialect,
     waiting: VecDeque<Outgoing>,
     /// Ends of offers that wait until the queue is empty. A cut ends any number at once, and none is repeated.
     late_ends: VecDeque<Outgoing>,
@@ -38,12 +37,6 @@ pub(super) struct Link {
     served_at: Duration,
     /// The last [`Message::Load`].
     told_wait: ProcessorWait,
-}
-
-impl Link {
-    pub(super) fn new(dialect: Dialect) -> Self {
-        Self { dialect, ..Self::default() }
-    }
 }
 
 /// The limit of the rate in both directions.
@@ -105,7 +98,6 @@ impl ContentWorker {
     pub(super) fn tell_load(&mut self, to: NodeId) {
         let wait = self.processor_wait;
         if let Some(link) = self.links.get_mut(&to)
-            && link.dialect >= Dialect::Patches
             && wait.differs_from(link.told_wait)
         {
             link.told_wait = wait;
@@ -140,11 +132,11 @@ impl ContentWorker {
                 continue;
             }
             link.served_at = now;
-            let (dialect, Some(next)) = (link.dialect, link.waiting.pop_front()) else { return };
+            let Some(next) = link.waiting.pop_front() else { return };
             if link.waiting.is_empty() {
                 link.waiting.extend(link.late_ends.pop_front());
             }
-            let frame = self.frame(&next, dialect, now);
+            let frame = self.frame(&next, now);
             self.unflushed_bytes += frame.len();
             // The engine sends on the same connection, and may have filled it meanwhile.
             if self.parts.wire.send(to, frame) == Err(BulkError::Busy)
@@ -171,13 +163,12 @@ impl ContentWorker {
         let is_ready = |link: &Link| link.has_gap && !link.is_full;
         if let Some((&peer, link)) = self.links.iter_mut().find(|(_, link)| is_ready(link)) {
             link.has_gap = false;
-            let dialect = link.dialect;
-            self.input(Input::Up(peer, dialect), &[]);
+            self.input(Input::Up(peer), &[]);
         }
     }
 
     /// Makes the frame of a message, and counts it.
-    fn frame(&mut self, outgoing: &Outgoing, dialect: Dialect, now: Duration) -> Vec<u8> {
+    fn frame(&mut self, outgoing: &Outgoing, now: Duration) -> Vec<u8> {
         let rate = (self.parts.rate_limit)();
         let (frame, waited) = match outgoing {
             Outgoing::Plain(message) => {
@@ -199,12 +190,7 @@ impl ContentWorker {
             }
             Outgoing::Page { source, page } => (page_frame(*source, page), Duration::ZERO),
         };
-        let frame = match dialect {
-            Dialect::WholeFiles => frame,
-            Dialect::Chunks | Dialect::Patches => {
-                envelope::seal(frame, || waited + self.now().saturating_sub(now))
-            }
-        };
+        let frame = envelope::seal(frame, || waited + self.now().saturating_sub(now));
         let bytes = u64::try_from(frame.len()).unwrap_or_default();
         self.pacers.sent.charge(bytes, rate, now);
         self.counts.sent += bytes;

@@ -3,8 +3,6 @@
 //! A transaction changes several paths in one entry, all or none. Small contents go into that entry. Larger ones come
 //! from *drafts*, files that the client has written in staging, and have to reach a majority of disks first.
 
-use std::collections::BTreeSet;
-
 use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::{
@@ -12,7 +10,6 @@ use pickbox_types::files::{
     Transaction,
 };
 use pickbox_types::ignored::{IGNORE_BYTES_MAX, is_ignore_file};
-use pickbox_types::level::Level;
 use pickbox_types::locks::LockOp;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::op::{CHANGE_BYTES_MAX, Incoming, Op, PUT_BYTES_MAX, Refusal};
@@ -90,13 +87,8 @@ impl Engine {
             | FileQuery::Once(_)
             | FileQuery::Locks
             | FileQuery::Changes { after: None, .. } => self.read(request),
-            // These are checked against state that another node may have changed a moment ago. Steps from
-            // `Level::RULES` on need the level (the features that all members have): a stale one would refuse them just
-            // after an upgrade. And `is_restored` contents name old versions, which a node that is behind would not
-            // find.
-            FileQuery::Transact(asked)
-                if asked.level() >= Level::RULES || asked.contents().any(Source::is_restored) =>
-            {
+            // These name old versions, which a node that is behind would not find.
+            FileQuery::Transact(asked) if asked.contents().any(Source::is_restored) => {
                 self.read(request)
             }
             // The log itself checks the conditions of the others, so they need no read.
@@ -215,32 +207,28 @@ impl Engine {
             (request.reply)(Answer::File(FileAnswer::Not(why)));
             return Ok(());
         }
-        self.transact_with(request, asked, BTreeSet::new())
+        self.transact_with(request, asked)
     }
 
-    /// Checks and queues a transaction whose contents are all on this node. The files in `returning` get former
-    /// versions. At a level with no step for attributes, `rights_of` adds operations for them, or the files would keep
-    /// their present modes.
+    /// Checks and queues a transaction whose contents are all on this node.
     pub(in crate::engine) fn transact_with(
         &mut self,
         request: Request,
         asked: Transaction<FileContent>,
-        returning: BTreeSet<RelPath>,
     ) -> Result<(), Fatal> {
         if let Some(answer) = self.refusal(&asked)? {
             self.drop_contents(&asked);
             (request.reply)(answer);
         } else if asked.contents().any(|content| matches!(content, FileContent::Large(..))) {
             // An entry must not name a content that could be lost with this one disk.
-            self.offer_transaction(request, asked, returning);
+            self.offer_transaction(request, asked);
         } else {
             let whole = asked.map(|content| match content {
                 FileContent::Here(new) => new,
                 // There is none in this branch.
                 FileContent::Large(..) => self.incoming_bytes(Vec::new()),
             });
-            let write = ApiWrite::new(request, Op::Transact(whole));
-            self.take_write(ApiWrite { returning, ..write });
+            self.take_write(ApiWrite::new(request, Op::Transact(whole)));
         }
         Ok(())
     }

@@ -14,7 +14,6 @@ use std::collections::BTreeSet;
 use crossbeam_channel::{Receiver, TryRecvError, bounded};
 use pickbox_types::hook_roster::{HostHook, RosterChange};
 use pickbox_types::hook_status::HookStatus;
-use pickbox_types::level::Level;
 use pickbox_types::op::Op;
 use pickbox_types::requests::{Answer, Freshness, Query, Request};
 
@@ -44,11 +43,6 @@ impl Engine {
     /// Proposes what the roster lacks of this host.
     pub(super) fn update_roster(&mut self) {
         self.take_roster_answer();
-        // Below this level the cluster has no roster, so no removal has to reach it. But until the node is live (has
-        // replayed its log), the level may only seem low, and a dropped removal would leave its hook missing for ever.
-        if self.is_live() && self.index.level() < Level::SERVICES {
-            self.confirm_removals(&self.clients.hooks.removed().clone());
-        }
         // One report is out at a time, or each call would propose the same news again. `at_ms` keeps a refused one from
         // being repeated without a pause.
         if let RosterReport::Allowed(at_ms) = self.clients.roster_report
@@ -111,8 +105,8 @@ impl Engine {
         if has_left {
             return None;
         }
-        // While the log is replayed, the roster is out of date. Below the level, some members could not read a report.
-        if !self.is_live() || self.index.level() < Level::SERVICES {
+        // While the log is replayed, the roster is out of date.
+        if !self.is_live() {
             return None;
         }
         let removed = self.clients.hooks.removed().clone();

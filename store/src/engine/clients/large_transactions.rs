@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::files::{FileAnswer, FileRefusal, Transaction};
-use pickbox_types::name::RelPath;
 use pickbox_types::op::{Change, Incoming, Op, Outcome};
 use pickbox_types::record::Body;
 use pickbox_types::requests::{Answer, Request};
@@ -29,14 +28,11 @@ const AHEAD_MAX: usize = 256;
 const LEADERLESS_MS: u64 = 10_000;
 
 impl Engine {
-    /// Offers the large contents to the other nodes. The transaction is proposed when a majority has them. `returning`
-    /// has the paths of a restore whose modes need operations of their own. Without it, they would get their old bytes
-    /// but keep their present modes.
+    /// Offers the large contents to the other nodes. The transaction is proposed when a majority has them.
     pub(in crate::engine) fn offer_transaction(
         &mut self,
         request: Request,
         asked: Transaction<FileContent>,
-        returning: BTreeSet<RelPath>,
     ) {
         if self.clients.drafts.ahead.len() >= AHEAD_MAX {
             self.drop_contents(&asked);
@@ -60,7 +56,6 @@ impl Engine {
             parts,
             refused,
             drafts,
-            returning,
         });
     }
 
@@ -122,7 +117,7 @@ impl Engine {
         // `is_whole`: each content is on some majority. `joins` checks later that it is the same one.
         let whole: Vec<PendingTransaction> =
             self.clients.drafts.ahead.extract_if(.., |ahead| ahead.is_whole()).collect();
-        for PendingTransaction { request, asked, parts, returning, .. } in whole {
+        for PendingTransaction { request, asked, parts, .. } in whole {
             let large: BTreeMap<Ticket, Part> =
                 parts.into_iter().filter_map(|(ticket, part)| Some((ticket, part?))).collect();
             let asked = asked.map(|content| match content {
@@ -138,7 +133,7 @@ impl Engine {
                 }
             });
             let write = ApiWrite::new(request, Op::Transact(asked));
-            self.take_write(ApiWrite { large, returning, ..write });
+            self.take_write(ApiWrite { large, ..write });
         }
     }
 

@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use pickbox_types::level::Level;
 use pickbox_types::mirror_status::MirrorStatus;
 use pickbox_types::mirrors::{MirrorChange, MirrorQuery, MirrorRefusal};
 use pickbox_types::op::Op;
@@ -121,10 +120,6 @@ impl Engine {
 
     /// Keeps hopeless changes out of the log: a host with a token could repeat them at will.
     fn check_mirror_change(&self, change: &MirrorChange) -> Result<(), MirrorRefusal> {
-        // Below this level some members may run a version that knows no mirrors, and the entry would stop them.
-        if self.index.level() < Level::RULES {
-            return Err(MirrorRefusal::NeedsUpgrade);
-        }
         let now = (self.index.position().index.next(), self.wall_now_ms());
         self.index.mirrors().changed(change, now).map(drop)
     }

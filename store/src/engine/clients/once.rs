@@ -2,7 +2,6 @@
 //! committed first.
 
 use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal};
-use pickbox_types::level::Level;
 use pickbox_types::name::RelPath;
 use pickbox_types::op::Op;
 use pickbox_types::requests::{Answer, Query, Request};
@@ -17,15 +16,10 @@ impl Engine {
     /// the job.
     pub(super) fn claim_request(&mut self, request: Request) -> Result<(), Fatal> {
         let Query::File(FileQuery::Once(claim)) = request.query else { return Ok(()) };
-        // Below this level some members may run a version that knows no keys, and the entry would stop them.
-        let refusal = if self.index.level() < Level::RULES {
-            Some(FileRefusal::KeysNeedUpgrade)
-        } else {
-            let taken = self.index.taken_key(claim.key)?;
-            // A key that has expired is no obstacle. Nor is one that this very claim has taken: a client that repeats
-            // its request after a lost answer would be refused, and no host would run the job.
-            taken.and_then(|taken| taken.refusal(&claim, self.wall_now_ms()))
-        };
+        let taken = self.index.taken_key(claim.key)?;
+        // A key that has expired is no obstacle. Nor is one that this very claim has taken: a client that repeats its
+        // request after a lost answer would be refused, and no host would run the job.
+        let refusal = taken.and_then(|taken| taken.refusal(&claim, self.wall_now_ms()));
         match refusal {
             Some(refusal) => (request.reply)(Answer::File(FileAnswer::Not(refusal))),
             // A claim for no time only asks who has the key, and nobody does. Proposing it would cost an entry for a

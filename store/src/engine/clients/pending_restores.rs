@@ -3,12 +3,9 @@
 //! A small version is read into the log entry. Another one is first copied into a *draft*, a file in staging, from
 //! whichever node has it; if it is large, it is then *offered* to the other nodes, until a majority has it.
 
-use std::collections::BTreeSet;
-
 use crossbeam_channel::{Receiver, Sender, bounded};
 use pickbox_types::content_id::INLINE_BYTES_MAX;
 use pickbox_types::files::Transaction;
-use pickbox_types::name::RelPath;
 use pickbox_types::op::Incoming;
 use pickbox_types::requests::{Answer, Request};
 
@@ -25,8 +22,6 @@ const _: () = assert!(VERSIONS_AHEAD_MAX < OFFERS_ACTIVE_MAX);
 pub(super) const FILLING_MAX: usize = 64;
 /// Lost versions that an answer names.
 const LOST_NAMED_MAX: usize = 8;
-/// Size in an entry of an operation that restores a file's mode, without user attributes.
-pub(in crate::engine) const RIGHTS_BYTES: usize = 128;
 
 /// A transaction whose versions are gathered.
 #[derive(Debug)]
@@ -35,9 +30,6 @@ pub(in crate::engine) struct PendingRestore {
     /// Its contents are positions in `contents`.
     pub(super) asked: Transaction<usize>,
     pub(super) contents: Vec<RestoredContent>,
-    /// Paths whose attributes need an operation of their own, because the cluster's level has no transaction step for
-    /// them.
-    pub(super) paths: BTreeSet<RelPath>,
     /// The next content to begin with.
     pub(super) next: usize,
     /// Bytes that still fit into the entry.
@@ -86,7 +78,6 @@ impl PendingRestore {
         request: Request,
         asked: Transaction<usize>,
         contents: Vec<RestoredContent>,
-        paths: BTreeSet<RelPath>,
         room: u64,
     ) -> Self {
         // A large version is better offered than put into the entry, since other nodes take it from their own disks.
@@ -102,7 +93,6 @@ impl PendingRestore {
             request,
             asked,
             contents,
-            paths,
             next: 0,
             room,
             filling: 0,

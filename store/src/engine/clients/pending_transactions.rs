@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::Transaction;
-use pickbox_types::name::{Name, RelPath};
+use pickbox_types::name::Name;
 use pickbox_types::op::Incoming;
 use pickbox_types::record::{Attributes, Body};
 use pickbox_types::requests::Request;
@@ -89,9 +89,6 @@ pub(in crate::engine) struct PendingTransaction {
     /// The names that the files had as drafts. If the transaction is refused, those that the content worker has not
     /// taken over yet are deleted. Nothing else would remove them before the next start.
     pub(super) drafts: Vec<Name>,
-    /// Paths that get a former version, and whose attributes need operations of their own. A write alone leaves those
-    /// of an existing file as they are.
-    pub(super) returning: BTreeSet<RelPath>,
 }
 
 impl PendingTransaction {

@@ -89,7 +89,7 @@ impl Engine {
 
     /// Answers some of the reads whose index is applied.
     pub(in crate::engine) fn answer_applied_reads(&mut self) -> Result<(), Fatal> {
-        for read in self.clients.reads.take_ready(self.index.position().index) {
+        for read in self.clients.reads.take_ready(self.readable_index()) {
             self.answer_read(read.request)?;
         }
         Ok(())
@@ -97,7 +97,12 @@ impl Engine {
 
     /// Whether the next pass answers reads, without an event.
     pub(in crate::engine) fn has_reads_to_answer(&self) -> bool {
-        self.clients.reads.has_ready(self.index.position().index)
+        self.clients.reads.has_ready(self.readable_index())
+    }
+
+    /// The entry up to which reads are answered. Those of a new cluster wait for its level, on which they may depend.
+    fn readable_index(&self) -> Index {
+        if self.is_cluster_new() { Index::ZERO } else { self.index.position().index }
     }
 
     /// Refuses all reads: the node stops, or has no space to go on.
@@ -120,8 +125,8 @@ impl Engine {
             FileQuery::Draft { from, announced_bytes } => {
                 self.begin_draft(request, from, announced_bytes)?;
             }
-            // Only a transaction that names old versions, or needs a newer level of the cluster, gets here. A stale
-            // node would refuse it falsely. The bytes of the old versions are gathered before it is proposed.
+            // Only a transaction that names old versions gets here. A stale node would refuse it falsely. Their bytes are
+            // gathered before it is proposed.
             FileQuery::Transact(asked) => self.bring_back(request, asked)?,
             // Only a request for a lock that seemed taken gets here. Without the read, it could be refused for a lock
             // that was released through another node.

@@ -69,9 +69,9 @@ impl Engine {
         match self.cluster.peer_statuses.current(peer) {
             None => Err(Answer::Unreachable(format!("{node} is offline or does not answer"))),
             // The level only identifies a release that understands the message.
-            Some(status) if status.rules.known().newest < Level::SAFETY => Err(Answer::Blocked(
-                format!("{node} runs an older version of Pickbox: run `pickbox flush` on {node}"),
-            )),
+            Some(status) if status.rules.newest < Level::SAFETY => Err(Answer::Blocked(format!(
+                "{node} runs an older version of Pickbox: run `pickbox flush` on {node}"
+            ))),
             Some(_) if self.clients.barriers.decisions.len() >= SENT_MAX => Err(Answer::Busy),
             Some(_) => Ok(peer),
         }

@@ -6,7 +6,6 @@
 //! the time an offline node is back, the hold may have grown beyond what the person saw.
 
 use pickbox_raft_core::ids::NodeId;
-use pickbox_types::level::Level;
 use pickbox_types::requests::{Answer, HoldChoice, Query, Request};
 
 use crate::engine::clients::sent_decisions::SentDecision;
@@ -61,27 +60,14 @@ impl Engine {
             return Err(Answer::NoHold("the host of that hold has left the cluster".to_owned()));
         };
         let name = self.member_name(holder);
-        // `None`: the holder did not answer the request for its status. Listing and deciding came with different
-        // versions, so each has its own check. An older holder would not understand the message, and the person would
-        // get only a timeout, with an unknown outcome.
+        // `None`: the holder did not answer the request for its status.
         match self.cluster.peer_statuses.current(holder) {
             None if is_listing => Err(Answer::Unreachable(format!(
                 "{name} is offline or does not answer, and only {name} knows its held files. Try again when it is back"
             ))),
-            // The level only identifies a release that can list a hold. Untracking has nothing to do with it.
-            Some(status) if is_listing && status.rules.known().newest < Level::UNTRACK => {
-                Err(Answer::Blocked(format!(
-                    "{name} runs an older version of Pickbox, which cannot list all files of a hold"
-                )))
-            }
             None => Err(Answer::Unreachable(format!(
                 "{name} is offline or does not answer, and only {name} can release or undo its held changes. \
                  Nothing was changed. Try again when it is back"
-            ))),
-            // Only a decision is refused here. Listing came later, so such a holder fails the check of the level above.
-            Some(status) if !status.accepts_decisions => Err(Answer::Blocked(format!(
-                "{name} runs an older version of Pickbox, which does not accept decisions from other hosts. Nothing \
-                 was changed. Run this command on {name}"
             ))),
             // Each request stays in memory until its answer or its timeout. This only bounds that memory.
             Some(_) if self.clients.barriers.decisions.len() >= SENT_MAX => Err(Answer::Busy),

@@ -122,10 +122,9 @@ impl Engine {
 
     /// Queues a write for the next proposal, or refuses it.
     pub(in crate::engine) fn take_write(&mut self, write: ApiWrite) {
-        // Several halts can hold at once, and `halted_answer` names only the first. So each one in force has to be
-        // mild: an admin's pause may coincide with a halt under which this node could not see the write through.
-        let is_exempt =
-            passes_mild_halts(&write) && self.gates().stopping(Activity::Write).all(is_mild);
+        // Several halts can hold at once, and `halted_answer` names only the first. So the write has to pass each
+        // of them: an admin's pause may coincide with a halt under which this node could not see the write through.
+        let is_exempt = self.gates().stopping(Activity::Write).all(|halt| passes(&write, halt));
         if let Some(refusal) = self.halted_answer(Activity::Write)
             && !is_exempt
         {
@@ -170,6 +169,15 @@ impl Engine {
         }
         self.deletions.rejections.give_up();
         self.clients.changes.give_up(&answer);
+    }
+}
+
+/// Whether a write is accepted under a halt that stops writes.
+fn passes(write: &ApiWrite, halt: Halt) -> bool {
+    match write.op {
+        // It ends the one halt, and changes no file.
+        Op::Raise(_) => halt == Halt::OldFormat || is_mild(halt),
+        _ => is_mild(halt) && passes_mild_halts(write),
     }
 }
 

@@ -4,35 +4,26 @@
 //! client had written them. They are fetched from any node that has them, and *offered* to the others until a majority
 //! of disks holds them. So the history may drop its own copies meanwhile. If one version cannot be found, nothing is
 //! changed, and the answer names all such versions.
-//!
-//! The *level* says which features all members have. Below `Level::RULES`, a transaction has no step that sets
-//! attributes.
-
-use std::collections::BTreeSet;
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::files::{
-    FileAnswer, FileQuery, FileRefusal, PART_BYTES, Source, Step, Transaction,
-};
-use pickbox_types::level::Level;
+use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal, Source, Step, Transaction};
 use pickbox_types::name::RelPath;
-use pickbox_types::op::{CHANGE_BYTES_MAX, Incoming, Keep, Op, PUT_BYTES_MAX};
-use pickbox_types::record::{Attributes, Body};
+use pickbox_types::op::{CHANGE_BYTES_MAX, Incoming, PUT_BYTES_MAX};
+use pickbox_types::record::Body;
 use pickbox_types::requests::{Answer, Freshness, Query, Request};
 use pickbox_types::restoring::FileData;
 
 use crate::engine::clients::draft_files::DraftContent;
 use crate::engine::clients::file_version::content_of;
 use crate::engine::clients::pending_restores::{
-    FILLING_MAX, FilledDraft, PendingRestore, RIGHTS_BYTES, RestoredContent, VERSIONS_AHEAD_MAX,
+    FILLING_MAX, FilledDraft, PendingRestore, RestoredContent, VERSIONS_AHEAD_MAX,
     VERSIONS_BACK_MAX,
 };
 use crate::engine::clients::pending_transactions::{
     CHANGE_FRAME_BYTES, FileContent, PendingTransaction,
 };
 use crate::engine::fatal::Fatal;
-use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::state::Engine;
 
 /// Transactions that may wait for versions. Each keeps up to an entry of bytes in memory, and takes drafts.
@@ -47,9 +38,9 @@ impl Engine {
         request: Request,
         asked: Transaction,
     ) -> Result<(), Fatal> {
-        if let Some(answer) = self.restore_refusal(&asked) {
+        if self.clients.drafts.returning.len() >= RETURNING_MAX {
             self.drop_sources(&asked);
-            (request.reply)(answer);
+            (request.reply)(Answer::Busy);
             return Ok(());
         }
         let count = asked.contents().filter(|source| source.is_restored()).count();
@@ -79,38 +70,13 @@ impl Engine {
         }
         let size = |at: &usize| found.get(*at).map_or(0, RestoredContent::frame_bytes);
         let mut asked = asked;
-        let mut paths = BTreeSet::new();
         asked.steps = with_attributes(asked.steps, &found);
         // The bytes of versions get only the room that the steps leave in the entry.
         let taken = CHANGE_FRAME_BYTES + asked.bytes(size);
-        // The added steps cannot be used yet. None is the client's own, since `restore_refusal` refuses those at this
-        // level. `rights_of` makes a larger operation for each: `RIGHTS_BYTES`, in place of the `PART_BYTES` that
-        // `taken` has for the step.
-        if self.index.level() < Level::RULES {
-            let added = asked.steps.extract_if(.., |step| matches!(step, Step::Attributes(..)));
-            paths.extend(added.map(|step| step.target().clone()));
-        }
-        let taken = taken + paths.len() * (RIGHTS_BYTES - PART_BYTES);
         let left = u64::try_from(CHANGE_BYTES_MAX.saturating_sub(taken)).unwrap_or(0);
-        let restore = PendingRestore::new(request, asked, found, paths, room.min(left));
+        let restore = PendingRestore::new(request, asked, found, room.min(left));
         self.clients.drafts.returning.push(restore);
         Ok(())
-    }
-
-    /// Why a transaction is refused before any of its contents is looked at.
-    fn restore_refusal(&self, asked: &Transaction) -> Option<Answer> {
-        // An entry that a member's version cannot read would stop that member. The level of a transaction is that of
-        // its kinds of steps.
-        let needs_level = asked.level() >= Level::RULES
-            // `Source::Past` comes in a plain `Put`, but promises exactly the given attributes. That takes the step of
-            // `Level::RULES`, hence the `max` below: `rights_of` cannot remove an owner, and skips directories.
-            || asked.contents().any(|source| matches!(source, Source::Past(_)));
-        if needs_level && self.index.level() < asked.level().max(Level::RULES) {
-            let why =
-                "this transaction needs the upgrade to be finished: run `pickbox finish-upgrade`";
-            return Some(Answer::Blocked(why.to_owned()));
-        }
-        (self.clients.drafts.returning.len() >= RETURNING_MAX).then_some(Answer::Busy)
     }
 
     /// What a source stands for: a version whose bytes are to be gathered, or a content that the client has given.
@@ -282,7 +248,7 @@ impl Engine {
             self.end_restore(restore, too_much);
             return Ok(());
         }
-        let PendingRestore { request, asked, contents, paths, .. } = restore;
+        let PendingRestore { request, asked, contents, .. } = restore;
         // The transaction has its contents in the order of their positions.
         let mut contents = contents.into_iter();
         let asked = asked.map(|_| match contents.next() {
@@ -291,7 +257,7 @@ impl Engine {
             Some(RestoredContent::Version(_, new)) => FileContent::Here(new),
             None => FileContent::Here(self.incoming_bytes(Vec::new())),
         });
-        self.transact_with(request, asked, paths)
+        self.transact_with(request, asked)
     }
 
     /// Refuses a transaction, and removes its drafts and files.
@@ -326,36 +292,6 @@ impl Engine {
             self.end_restore(restore, answer.clone());
         }
     }
-
-    /// The operations that restore the permissions of existing files, at a level that has no step for that. They are in
-    /// the same entry, so that no node shows the new bytes with the former permissions. They come after the bytes, so
-    /// that the history keeps the displaced version with its own permissions.
-    ///
-    /// RACE: if a directory takes the place of one of the files, or a lock is taken, before the entry is applied, the
-    /// transaction is refused, but these operations are not part of it. A file may then keep its bytes and get the old
-    /// version's mode.
-    pub(in crate::engine) fn rights_of(&self, write: &ApiWrite) -> Result<Vec<Op>, Fatal> {
-        let Op::Transact(asked) = &write.op else { return Ok(Vec::new()) };
-        let mut ops = Vec::new();
-        for step in &asked.steps {
-            // A new file gets its attributes with its bytes, and a write over a directory is refused anyway. So only an
-            // existing file with other attributes needs an operation. And only a path in `returning`, which gets a
-            // former version: an ordinary write would otherwise reset its file to the default mode.
-            if let Step::Put { path, content: Incoming { attributes, .. } } = step
-                && write.returning.contains(path)
-                && let Some(found) = self.index.find(path)?
-                && let Some(record) = found.record
-                && record.body != Body::Directory
-                && is_other(&record.attributes, attributes)
-            {
-                let attributes = attributes.clone();
-                // The write of the bytes deals with the time. If it is refused, the file's time must not change.
-                let keep = Keep::MTIME;
-                ops.push(Op::Attributes { id: found.id, attributes, keep });
-            }
-        }
-        Ok(ops)
-    }
 }
 
 /// A version with its bytes in the entry. The log checks such bytes by their SHA-256, so a content that was named by
@@ -384,11 +320,4 @@ fn with_attributes(steps: Vec<Step<usize>>, contents: &[RestoredContent]) -> Vec
         std::iter::once(step).chain(second)
     };
     steps.into_iter().flat_map(both).collect()
-}
-
-/// Whether a file's mode, extended attributes or owner differ from the wanted ones. A write of bytes leaves them so.
-fn is_other(there: &Attributes, wanted: &Attributes) -> bool {
-    // A version without an owner leaves the owner as it is.
-    let is_owned = wanted.owner.is_none() || wanted.owner == there.owner;
-    (there.mode, &there.xattrs) != (wanted.mode, &wanted.xattrs) || !is_owned
 }

@@ -193,7 +193,6 @@ impl Engine {
             .chain(self.database_notices())
             .chain(self.roster_notice())
             .chain(self.attribute_notices())
-            .chain(self.reader_notices())
             .chain(self.contents.transfers.notices(self.clock.now_ms))
             .collect())
     }

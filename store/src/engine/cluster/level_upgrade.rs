@@ -20,20 +20,13 @@ pub(in crate::engine) struct UnsupportedEntry {
 pub(in crate::engine) struct LevelUpgrade {
     /// The newest level that this program knows.
     pub(super) newest: Level,
-    /// Whether this release created the cluster on this node, and its level is not settled. Only then is the level
-    /// raised without an admin, since there is no former release to go back to.
-    pub(super) is_founding: bool,
+    /// When the level of a new cluster is proposed again, in case the last proposal was refused.
     pub(super) next_try_ms: u64,
 }
 
 impl LevelUpgrade {
-    pub(super) fn new(newest: Level, is_founding: bool) -> Self {
-        Self { newest, is_founding, next_try_ms: 0 }
-    }
-
-    /// Whether ticks are needed, because the level of a new cluster is not settled.
-    pub(super) fn waits_for_time(&self) -> bool {
-        self.is_founding
+    pub(super) fn new(newest: Level) -> Self {
+        Self { newest, next_try_ms: 0 }
     }
 }
 

@@ -9,7 +9,6 @@
 //! | `pause`, `pause_order`, `pause_refusal` | distribute, store or refuse an order to pause replication |
 //! | `quorum`, `leader_state` | answer clients while there is no leader |
 //! | `upgrade`, `level_upgrade` | raise the *level*, the version of the rules for applying the log |
-//! | `founding_mark` | remembers that a cluster is new, so that it raises its level by itself |
 //! | `unsupported` | stops at an entry that only a later release understands |
 //! | `rules` | changes of the folder's rules |
 //! | `retention`, `retention_schedule`, `row_thinning` | shorten the list of old versions |
@@ -20,7 +19,6 @@
 mod clocks;
 mod compare;
 pub(super) mod comparison;
-pub(super) mod founding_mark;
 mod latency;
 pub(super) mod latency_tracker;
 pub(super) mod leader_state;
@@ -72,9 +70,9 @@ pub(super) struct ClusterState {
 
 impl ClusterState {
     /// `newest` is the highest level that this program knows.
-    pub(super) fn new(newest: Level, is_founding: bool) -> Self {
+    pub(super) fn new(newest: Level) -> Self {
         Self {
-            upgrade: LevelUpgrade::new(newest, is_founding),
+            upgrade: LevelUpgrade::new(newest),
             unsupported: None,
             retention: RetentionSchedule::default(),
             quorum: LeaderState::default(),

@@ -5,7 +5,6 @@
 //! manages the bytes of the versions itself (see `contents::history` and `syncer`).
 
 use pickbox_types::history_rows::{HISTORY_KEPT_MS, PRUNE_ROWS_MAX};
-use pickbox_types::level::Level;
 use pickbox_types::op::Op;
 use pickbox_types::requests::{Answer, Freshness, PeerReport, Query, Request};
 
@@ -19,7 +18,7 @@ const TRUST_MS: u64 = 10 * PRUNE_EVERY_MS;
 
 impl Engine {
     /// If this node leads and the time has come, finds the versions that were displaced too long before `wall_ms`, and
-    /// those that make a list too long. Before [`Level::RULES`], these are the oldest.
+    /// those that make a list too long.
     pub(in crate::engine) fn retention_tick(&mut self, wall_ms: u64) -> Result<(), Fatal> {
         // One node suffices to propose. Until the start has replayed the log (`is_live`), rows would be chosen from an
         // outdated list. `next_ms` saves reading the index at every tick, and spaces the proposals.
@@ -53,25 +52,12 @@ impl Engine {
         if self.prune_changes(if is_trusted { old } else { 0 }, rows_max)? {
             self.cluster.retention.next_ms = self.clock.now_ms + PRUNE_MORE_MS;
         }
-        let mut too_many = self.index.history_rows().saturating_sub(rows_max);
-        // From this level on the rows to remove are chosen one by one, so that a busy file does not push out the
-        // versions of all others. Before it, an entry can only remove all rows up to a time.
-        if self.index.level() >= Level::RULES {
-            self.thin_rows(rows_max)?;
-            too_many = 0;
-        }
-        // The time just after the newest of the rows that are too many, as far as one entry can remove them.
-        let last = PRUNE_ROWS_MAX - 1;
-        let too_many = usize::try_from(too_many).unwrap_or(last).min(PRUNE_ROWS_MAX);
-        let by_count = match too_many.checked_sub(1) {
-            Some(last) => self.index.displaced_ms(last)?.map(|ms| ms + 1),
-            None => None,
-        };
-        // The later time removes more rows, and so satisfies both limits.
-        let before_ms = by_age.then_some(old).max(by_count);
+        // The rows beyond the limit are chosen one by one, so that a busy file does not push out the versions of all others.
+        self.thin_rows(rows_max)?;
+        let before_ms = by_age.then_some(old);
         // That entry will be full, so more old rows may be left.
         if let Some(before_ms) = before_ms
-            && self.index.displaced_ms(last)?.is_some_and(|ms| ms < before_ms)
+            && self.index.displaced_ms(PRUNE_ROWS_MAX - 1)?.is_some_and(|ms| ms < before_ms)
         {
             self.cluster.retention.next_ms = self.clock.now_ms + PRUNE_MORE_MS;
         }

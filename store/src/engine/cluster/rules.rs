@@ -1,7 +1,6 @@
 //! Changes of the folder's rules (`pickbox rule`), and their effect on this node. A rule gives the paths of a pattern a
 //! setting, such as the one host that may write them. Rules are agreed state, so they change by entries of the log.
 
-use pickbox_types::level::Level;
 use pickbox_types::op::Op;
 use pickbox_types::requests::{Answer, Query, Request};
 use pickbox_types::rules::{RuleChange, RuleRefusal};
@@ -30,6 +29,9 @@ impl Engine {
             // The entry would stop every member that runs a former version.
             return Ok(Some(RuleRefusal::NeedsUpgrade));
         }
+        if change.sets_former_defaults() {
+            return Ok(Some(RuleRefusal::FormerDefaults));
+        }
         // A claim makes this very host the writer of a directory. If it ignores the directory or has a mount there, the
         // others would get nothing to take over with. Other changes may name any host, whose disk this node cannot
         // check.
@@ -41,12 +43,9 @@ impl Engine {
 
     /// Sends the rules to the watcher, which needs two keys. `open` says when a file that is open for writing is
     /// reported. `writer` marks the directories of services. There the watcher keeps looks and deletions in order, to
-    /// tell which files existed when a database was copied, and so must be sent with that copy. Below [`Level::RULES`]
-    /// there are no rules, so the test only saves a message.
+    /// tell which files existed when a database was copied, and so must be sent with that copy.
     pub(in crate::engine) fn tell_watcher_rules(&mut self) {
-        if self.index.level() >= Level::RULES {
-            self.out.push_back(Outgoing::Watch(WatchRequest::Rules(self.index.rules().clone())));
-        }
+        self.out.push_back(Outgoing::Watch(WatchRequest::Rules(self.index.rules().clone())));
     }
 
     /// Brings all parts in line with the rules. Called at the start, after a state was taken over, and after each entry

@@ -23,16 +23,15 @@ impl Engine {
 
     /// The time when the next tick is needed.
     pub(in crate::engine) fn cluster_deadline(&self) -> Option<u64> {
-        let ClusterState { retention, quorum, upgrade, pause, peer_statuses, .. } = &self.cluster;
+        let ClusterState { retention, quorum, pause, peer_statuses, .. } = &self.cluster;
         let now_ms = self.clock.now_ms;
         // Each of these repeats a message or has a time limit, and would stand still on an idle node without ticks.
         // A digest waits for its interval. Without a tick after that, the last position would not be reported.
         let waits = self.has_digest_to_send()
             // Clients without a leader are refused after a time.
             || self.awaits_quorum()
-            // The founder of a new cluster tries to raise the level each second, until all members have answered or its
-            // first minute is over. It also holds its files back for the first seconds.
-            || upgrade.waits_for_time()
+            // The raise of a new cluster's level is repeated if it was refused.
+            || self.is_cluster_new()
             // An order to pause or resume is repeated to the members that have not answered.
             || pause.waits_for_time()
             // Clients stop waiting for the status of a silent node after a time.

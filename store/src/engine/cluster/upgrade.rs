@@ -2,34 +2,26 @@
 //! entries, once every member knows the new rules.
 //!
 //! An admin decides when, because the former release cannot run any more afterwards, and no automatic update should
-//! close that way back. A new cluster has no former release, so its *founder*, the node that created it, raises it to
-//! the newest level in its first minute.
+//! close that way back. A new cluster has no former release, so it goes to the newest level at once.
+//!
+//! The engine works only from [`OLDEST_LIVE`] on. Below it, a node votes, stores and applies entries, and leaves its
+//! folder alone until the level is raised.
 
-use pickbox_raft::api::Command;
-use pickbox_raft::net::Protocol;
-use pickbox_raft_core::members::Members;
 use pickbox_types::level::Level;
 use pickbox_types::node_status::Rules;
 use pickbox_types::op::Op;
-use pickbox_types::record::FileId;
 use pickbox_types::requests::{Answer, Freshness, PeerReport, Query, Request};
 
-use crate::agreed::level::VERSION;
-use crate::engine::cluster::founding_mark;
+use crate::agreed::level::{OLDEST_LIVE, VERSION};
 use crate::engine::cluster::level_upgrade::{UpgradeStep, upgrade_step};
 use crate::engine::cluster::peer_status_cache::ANSWER_MS;
 use crate::engine::fatal::Fatal;
-use crate::engine::gates::Activity;
+use crate::engine::lifecycle::StartPhase;
 use crate::engine::lifecycle::checkpoint_state::CHECKPOINT_LOG_BYTES;
 use crate::engine::outbound::api_write::ApiWrite;
-use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 
-/// The founder of a cluster tries to raise the level for so long after its start.
-const FOUNDING_MS: u64 = 60_000;
-/// The founder sends no files for so long while other members have not answered.
-const FIRST_LEVEL_MS: u64 = 5_000;
-/// Interval between two tries.
+/// Interval between two proposals of the level of a new cluster.
 const TRY_MS: u64 = 1_000;
 
 impl Engine {
@@ -38,62 +30,39 @@ impl Engine {
         Rules { level: self.index.level(), newest: self.cluster.upgrade.newest }
     }
 
-    /// Raises the level of a new cluster, without a request, to the newest one that all its members know.
-    pub(in crate::engine) fn raise_at_start(&mut self) -> Result<(), Fatal> {
-        // While the start replays the log (not `is_live`), the level and the members in the index may be outdated.
-        if !self.cluster.upgrade.is_founding || !self.is_live() {
-            return Ok(());
+    /// Whether the log is as a new cluster has it: at the first level, without a file. A cluster of the first release
+    /// can look the same, but has nothing that a raise could change.
+    pub(in crate::engine) fn is_cluster_new(&self) -> bool {
+        self.index.level() == Level::FIRST && self.index.counts().records() == 0
+    }
+
+    /// Whether the node waits for an admin to raise the level.
+    pub(in crate::engine) fn awaits_upgrade(&self) -> bool {
+        self.lifecycle.phase == StartPhase::Opened && !self.is_cluster_new()
+    }
+
+    /// Proposes the newest level for a new cluster. Each member does, since any of them may not be running yet. The log
+    /// ignores all proposals but the first.
+    pub(in crate::engine) fn raise_at_start(&mut self) {
+        // Until this run's opening entry, the index may be outdated.
+        let is_needed = self.lifecycle.phase == StartPhase::Opened && self.is_cluster_new();
+        let upgrade = &mut self.cluster.upgrade;
+        if !is_needed || self.clock.now_ms < upgrade.next_try_ms {
+            return;
         }
-        let Rules { level, newest } = self.rules();
-        // The level is reached, or the cluster is no longer new and an admin has to decide, or this node is not the
-        // founder. `is_founding` only says that the state directory has a mark, which is written when a cluster is
-        // created. On a node that has joined one it is a leftover, and must not upgrade that cluster unasked.
-        if newest <= level || self.clock.now_ms >= FOUNDING_MS || self.me != Members::FOUNDER {
-            self.cluster.upgrade.is_founding = false;
-            // Otherwise the next start would try again. The mark has `newest` in its name, so that a later release does
-            // not take a leftover one for its own: it would raise the level unasked, and close the way back.
-            return Ok(founding_mark::remove(&self.disk.state, newest)?);
-        }
-        // Without a leader nothing can be committed. This runs in every pass, so the interval keeps requests from
-        // piling up.
-        if !self.knows_leader() || self.clock.now_ms < self.cluster.upgrade.next_try_ms {
-            return Ok(());
-        }
-        self.cluster.upgrade.next_try_ms = self.clock.now_ms + TRY_MS;
+        upgrade.next_try_ms = self.clock.now_ms + TRY_MS;
+        let raise = Op::Raise(upgrade.newest);
         let reply = Box::new(|answer| log::debug!("event=level_at_start answer={answer:?}"));
         let request = Request { query: Query::RaiseLevel, freshness: Freshness::Local, reply };
-        self.request_cluster_status(request)
+        self.take_write(ApiWrite::new(request, raise));
     }
 
-    /// Whether a new cluster of one is about to reach the newest level. Requests that depend on the level wait for
-    /// that, unless the node may not propose: then they would wait for as long as it is halted.
-    pub(in crate::engine) fn is_raising_alone(&self) -> bool {
-        // A node that still replays its log may not propose either, but that ends by itself, so requests wait for it.
-        self.level_to_come().is_some() && (!self.is_live() || self.may(Activity::Propose))
-    }
-
-    /// Whether the founder holds back its files. The *exact past*, the record of all changes, is kept only at higher
-    /// levels, and should begin with an empty folder.
-    pub(in crate::engine) fn awaits_first_level(&self) -> bool {
-        let Rules { level, newest } = self.rules();
-        // Without `is_founding`, or at the newest level, no rise is coming, and the files would wait for nothing.
-        let awaits_members = self.cluster.upgrade.is_founding
-            && level < newest
-            // Other members may never answer. A lone founder depends on nobody, so its wait needs no such limit.
-            && self.clock.now_ms < FIRST_LEVEL_MS;
-        awaits_members || self.level_to_come().is_some()
-    }
-
-    /// The level that a new cluster of one will reach without a request.
-    pub(in crate::engine) fn level_to_come(&self) -> Option<Level> {
-        let Rules { level, newest } = self.rules();
-        // Only the founder raises the level unasked, and only alone is it sure to succeed: another member may be silent
-        // or run an older release. Files and requests would then wait for a level that does not come.
-        let will_rise = self.cluster.upgrade.is_founding
-            && level < newest
-            && self.me == Members::FOUNDER
-            && self.peers().is_empty();
-        will_rise.then_some(newest)
+    /// Begins to compare disk and log, if the run is open and the level allows it.
+    pub(in crate::engine) fn go_live_if_allowed(&mut self) -> Result<(), Fatal> {
+        if self.lifecycle.phase == StartPhase::Opened && self.index.level() >= OLDEST_LIVE {
+            self.go_live()?;
+        }
+        Ok(())
     }
 
     /// Other rules apply from the next entry on. Requests a checkpoint, so that a former version finds a state that
@@ -102,17 +71,6 @@ impl Engine {
         log::info!("event=level_raised level={}", self.index.level());
         // Pretending that so much of the log was applied makes the checkpoint due.
         self.lifecycle.bytes_since_checkpoint += CHECKPOINT_LOG_BYTES;
-        self.require_current_protocol();
-        // The new level may be the one from which on ignored files leave the cluster's tree.
-        self.search_for_ignored(FileId::ROOT);
-    }
-
-    /// Ends the connections of the first release once later rules apply: it would skip entries that it does not
-    /// know. Later versions stop at such entries by themselves.
-    pub(in crate::engine) fn require_current_protocol(&mut self) {
-        if self.index.level() > Level::FIRST {
-            self.out.push_back(Outgoing::Log(Command::RequireProtocol(Protocol::V4)));
-        }
     }
 
     /// Raises the level if all members have just reported that they know a higher one. A member that does not know it
@@ -128,8 +86,7 @@ impl Engine {
         let mut versions = vec![(self.me, VERSION.to_owned())];
         for other in others {
             let vitals = told(other);
-            // `known` gives the first level for a release that reports none.
-            members.push((other.id, vitals.as_ref().map(|vitals| vitals.rules.known().newest)));
+            members.push((other.id, vitals.as_ref().map(|vitals| vitals.rules.newest)));
             let version = vitals.map_or_else(|| "no answer".to_owned(), |vitals| vitals.version);
             versions.push((other.id, version));
         }

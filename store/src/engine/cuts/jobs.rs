@@ -188,12 +188,9 @@ impl Step<'_> {
         let store = self.view.patches();
         let least =
             if self.view.folder().is_simulated() { IN_PLACE_BYTES_MIN } else { PATCHED_BYTES_MIN };
-        // The level of the cluster has to allow patches, or older members could not read them. The rule `defaults` can
-        // keep a service at the behaviour of a release without patches. A single host has nobody to send them to.
-        // Patches are stored on the disk, so a full one cannot make any.
-        let has_patches = index.rules().has_patches(&service.directory, index.level())
-            && self.view.meets(Condition::HasPeers)
-            && !self.view.meets(Condition::ShortOfSpace);
+        // A single host has nobody to send patches to. They are stored on the disk, so a full one cannot make any.
+        let has_patches =
+            self.view.meets(Condition::HasPeers) && !self.view.meets(Condition::ShortOfSpace);
         // A small file costs little when it is sent whole. The hash tree of a huge one would take too much memory.
         if !has_patches || !(least..=PATCHED_BYTES_MAX).contains(&stat.size) {
             return Ok(None);

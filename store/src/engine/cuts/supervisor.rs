@@ -166,9 +166,7 @@ impl Step<'_> {
             self.cuts.services.get(&message.directory).is_some_and(|service| {
                 service.token == message.token && !self.has_turn_ended(service)
             });
-        // With `is_without_cuts`, a rule keeps cuts off whatever the supervisor says. `NoTurn` then only makes it ask
-        // less often, and keeps it from warning that the service cannot be paused.
-        if !is_of_running_turn || self.is_without_cuts(&message.directory) {
+        if !is_of_running_turn {
             self.effect(CutEffect::Answer(request, PauseAnswer::NoTurn));
             return Ok(());
         }

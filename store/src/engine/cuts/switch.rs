@@ -22,8 +22,6 @@ pub(super) struct Standing {
     pub(super) logged: CutMode,
     /// Whether this host takes cuts of the directory now.
     pub(super) is_cutting: bool,
-    /// Whether the rule `defaults` keeps the service from having cuts.
-    pub(super) has_former_defaults: bool,
     /// Whether the supervisor can pause the service, if it has said so.
     pub(super) can_pause: Option<bool>,
     /// Whether the service relies on cuts. One that could never be paused is sent file by file.
@@ -100,8 +98,6 @@ impl Switch {
     /// The mode that the turn should have. The first case that applies decides.
     fn wanted(&self, standing: &Standing) -> CutMode {
         match (standing.logged, standing.can_pause) {
-            // A service from before there were cuts must not begin to be paused until the admin asks for that.
-            _ if standing.has_former_defaults => CutMode::Off,
             // The host begins to take cuts as soon as it applies the entry that turns them on, if its index has the
             // note from `NoteTurn`. So this disk lacks the note: it was replaced or restored, and its cut would delete
             // what it lacks. With cuts off it gets all files, and can then turn them on.

@@ -30,14 +30,6 @@ impl Step<'_> {
         record.and_then(|record| record.unsent()).map_or(CutMode::Off, |turn| turn.cuts)
     }
 
-    /// Whether the rule `defaults` keeps a service at the behaviour of a release without cuts, and they are off. Its
-    /// supervisor is then told that no pause will be asked for. While they are still on, its supervisor is needed for
-    /// pauses.
-    pub(super) fn is_without_cuts(&self, directory: &RelPath) -> bool {
-        self.view.index().rules().has_former_defaults(directory)
-            && self.logged_mode(directory) == CutMode::Off
-    }
-
     /// Collects the facts from which the switch decides.
     pub(super) fn standing(&self, service: &ServiceCuts) -> Standing {
         let directory = &service.directory;
@@ -46,7 +38,6 @@ impl Step<'_> {
         Standing {
             logged: self.logged_mode(directory),
             is_cutting: self.cuts.directories.contains_key(directory),
-            has_former_defaults: index.rules().has_former_defaults(directory),
             can_pause: service.supervisor.can_pause,
             // A service that has had cuts keeps them even if it can no longer be paused, since single files could give
             // it a state that it never had. A whole pause proves that it has. So does a turn that has run with cuts for

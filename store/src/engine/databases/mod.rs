@@ -1,4 +1,4 @@
-//! Replicates SQLite databases consistently while programs use them, from [`Level::RULES`] on.
+//! Replicates SQLite databases consistently while programs use them.
 //!
 //! A database and its *side files* (journal, write-ahead log, shared memory) are one thing. A side file on another host
 //! would damage the database there, so side files have no rows. The row of the database has the metadata of the
@@ -14,8 +14,6 @@
 //! | `late_writes` | saves the commits of a connection that got the old file in the moment of an exchange |
 //! | `fences` | keeps a lock on replaced files that read-only connections still have open |
 //! | `alarms` | reports the databases that need a person |
-//!
-//! [`Level::RULES`]: pickbox_types::level::Level::RULES
 
 mod alarms;
 mod fences;
@@ -23,7 +21,7 @@ pub(super) mod late_writes;
 mod pace;
 pub(super) mod placing;
 pub(super) mod reading;
-mod side_files;
+pub(super) mod side_files;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,9 +48,6 @@ pub(super) struct Databases {
     /// connections. That holds up the engine, so it is limited for all databases together.
     linger_ms: u64,
     fences: Fences,
-    /// Whether this run may have taken a side file for a plain one, before the level of the log allowed otherwise. The
-    /// folder then has to be walked again, to find the commits in write-ahead logs.
-    were_plain_files: bool,
     /// Whether the watcher was asked to report databases that are open.
     pub(super) is_watcher_told: bool,
 }

@@ -7,8 +7,6 @@
 //!
 //! [`crate::sqlite::placing`] makes the attempts. A *held* database is one that such an attempt has found without
 //! writers, and has locked for the exchange or rename. An *heir* is the file that the log has given a path to.
-//! `knows_databases` is false only at a level of the log at which older members replicate databases as plain files;
-//! this host then does the same.
 
 use std::sync::Arc;
 
@@ -104,7 +102,6 @@ impl Engine {
         let Body::File { size, content } = record.body else { return false };
         let is_database = |bytes: &[u8]| DatabaseHeader::parse(bytes).is_some();
         has_database_size(size)
-            && self.knows_databases()
             && self.inbound.incoming.get(id, content).is_none_or(|bytes| is_database(&bytes))
     }
 
@@ -128,7 +125,7 @@ impl Engine {
             Found::Present((dir, _)) => dir,
             // It may be an open database, which would be corrupted if it were treated as a plain file.
             Found::Unknown(error) => return Err(WaitReason::Blocked(error).into()),
-            Found::Absent if !self.may_become_database(row) => return Ok(None),
+            Found::Absent if !may_become_database(row) => return Ok(None),
             // A connection makes an empty file, which has no header yet. A database that arrives for it is written into
             // it.
             Found::Absent if staged.is_some() => self.dir_step(row.parent)?,
@@ -206,14 +203,6 @@ impl Engine {
             self.databases.linger_ms = now_ms + TICK_MS / 2;
         }
         Err(self.keep_waiting(local, change, &dir, &row.name, why).into())
-    }
-
-    /// Whether a row is an empty file in the folder. A database looks like that until its first commit. One in
-    /// quarantine has given up its name already, so no wait could protect that.
-    fn may_become_database(&self, row: &Placed) -> bool {
-        row.parent != LocalId::QUARANTINE
-            && row.seen.as_ref().is_some_and(|seen| is_empty(&seen.stat))
-            && self.knows_databases()
     }
 
     /// Waits if an empty file is open for writing, and the log has given its path to another file that may be a
@@ -299,7 +288,7 @@ impl Engine {
         local: LocalId,
         row: &Placed,
     ) -> Placing<()> {
-        if !self.knows_databases() || !self.is_directory(local)? {
+        if !self.is_directory(local)? {
             return Ok(());
         }
         let heir = self
@@ -323,7 +312,7 @@ impl Engine {
     /// file.
     fn await_path_of(&mut self, id: LocalId) -> Placing<()> {
         let Some(row) = self.row(id)? else { return Ok(()) };
-        if self.may_become_database(&row) {
+        if may_become_database(&row) {
             return self.await_empty_file(id, &row);
         }
         if !self.open_database(&row).may_exist() {
@@ -362,7 +351,7 @@ impl Engine {
         let held = self.hold_database(local, row)?;
         // SQLite would apply those side files to a database, while a plain file takes no harm from them. A file that
         // comes back from quarantine is not held, but may be a database too.
-        let may_return = row.parent == LocalId::QUARANTINE && self.knows_databases();
+        let may_return = row.parent == LocalId::QUARANTINE;
         if held.is_some() || may_return {
             Self::remove_orphans_of(to, &record.name);
         }
@@ -492,7 +481,7 @@ impl Engine {
         let (Some(seen), Some(base)) = (&row.seen, &row.base) else { return Ok(()) };
         let Some(body @ Body::File { content, .. }) = &seen.body else { return Ok(()) };
         // Nothing was written if the file has the bytes of its base, or cannot be a database.
-        if *body == base.view.body || !may_be_database(&seen.stat) || !self.knows_databases() {
+        if *body == base.view.body || !may_be_database(&seen.stat) {
             return Ok(());
         }
         let current = self
@@ -529,4 +518,10 @@ impl Engine {
         }
         Ok(())
     }
+}
+
+/// Whether a row is an empty file in the folder. A database looks like that until its first commit. One in
+/// quarantine has given up its name already, so no wait could protect that.
+fn may_become_database(row: &Placed) -> bool {
+    row.parent != LocalId::QUARANTINE && row.seen.as_ref().is_some_and(|seen| is_empty(&seen.stat))
 }

@@ -10,9 +10,8 @@ use std::sync::Arc;
 use pickbox_fs::{Dir, Found};
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::level::Level;
 use pickbox_types::moment_scope::MomentScope;
-use pickbox_types::name::{Name, RelPath};
+use pickbox_types::name::Name;
 use pickbox_types::observation::{Hint, Seen};
 use pickbox_types::reconcile::Base;
 use pickbox_types::record::Body;
@@ -56,23 +55,12 @@ pub(in crate::engine) fn author_of_base(row: &Placed) -> Option<NodeId> {
 }
 
 impl Engine {
-    /// Whether databases are treated specially. Below that level of the log, nodes of former versions replicate them as
-    /// plain files. A level that is about to come counts, since the first scan of a new cluster may precede the entry
-    /// that raises it.
-    pub(super) fn knows_databases(&self) -> bool {
-        self.level_to_come().unwrap_or(self.index.level()) >= Level::RULES
-    }
-
     /// Asks the watcher, once, to report databases while they are open: it keeps other open files back, and a database
-    /// may never be closed. If a walk has taken side files (journals and WALs) for plain ones, before the level of the
-    /// log was raised, another walk finds the commits in them.
+    /// may never be closed.
     pub(in crate::engine) fn watch_databases(&mut self) {
-        if !self.databases.is_watcher_told && self.knows_databases() {
+        if !self.databases.is_watcher_told {
             self.databases.is_watcher_told = true;
             self.out.push_back(Outgoing::Watch(WatchRequest::ReportOpenDatabases));
-            if std::mem::take(&mut self.databases.were_plain_files) {
-                self.ask_watch(WatchRequest::Rescan(RelPath::root()));
-            }
         }
     }
 
@@ -84,7 +72,7 @@ impl Engine {
     ) -> Found<(Arc<Dir>, OpenDatabase)> {
         // A database consists of whole pages. This saves opening most other files.
         let has_size = row.seen.as_ref().is_some_and(|seen| may_be_database(&seen.stat));
-        if !has_size || row.parent == LocalId::QUARANTINE || !self.knows_databases() {
+        if !has_size || row.parent == LocalId::QUARANTINE {
             return Found::Absent;
         }
         Found::from(self.dir(row.parent))
@@ -119,7 +107,7 @@ impl Engine {
             // sighting has no bytes that could be mistaken.
             return Ok(Seen::Large(stat));
         }
-        if !seen.stat().is_some_and(may_be_database) || !self.knows_databases() {
+        if !seen.stat().is_some_and(may_be_database) {
             return Ok(seen);
         }
         // Only a row that is read by copies (`has`) can have a stamp to compare, or a journal to tidy. For any other,

@@ -31,25 +31,7 @@ impl Engine {
         if SideFile::parse_name(name).is_none() {
             return Found::Absent;
         }
-        if !self.knows_databases() {
-            // At this level of the log, older members replicate side files as plain ones, and this host does the same.
-            // Once the level is raised, another walk has to find this file.
-            self.databases.were_plain_files = true;
-            return Found::Absent;
-        }
         Found::from(self.dir(parent)).and_then(|dir| dir.database_beside(name))
-    }
-
-    /// The side files that may exist beside a name, if that is a database. One that cannot be examined counts, since
-    /// the callers keep or move these files, and leaving one out could lose commits. `NAMED` lacks only the journal of
-    /// a transaction over several databases, which has no fixed name.
-    pub(in crate::engine) fn side_files_of(&self, dir: &Dir, database: &Name) -> Vec<Name> {
-        let named = SideFile::NAMED.into_iter().filter_map(|kind| kind.name_beside(database));
-        // Beside a file that is no database, such a name is a user's own file. `database_beside` leaves that out.
-        let exists =
-            |name: &Name| dir.look(name).may_exist() && dir.database_beside(name).may_exist();
-        // Until `knows_databases`, side files are plain files with rows of their own, and do not follow a database.
-        named.filter(|name| self.knows_databases() && exists(name)).collect()
     }
 
     /// The side files that must go along when an ignored file is moved out of a directory, or a database would lose its
@@ -62,7 +44,7 @@ impl Engine {
     ) -> Result<Vec<Name>, Fatal> {
         let path = self.path_of_row(id)?.unwrap_or_default();
         let mut following = Vec::new();
-        for name in self.side_files_of(dir, database) {
+        for name in side_files_of(dir, database) {
             if self.ignored_here(&path.join(&name), false)?.is_none() {
                 following.push(name);
             }
@@ -75,8 +57,6 @@ impl Engine {
     pub(in crate::engine) fn is_side_file(&self, path: &RelPath) -> bool {
         path.split().is_some_and(|(parent, name)| {
             SideFile::parse_name(&name).is_some()
-                // Until then, side files are sent like any other file.
-                && self.knows_databases()
                 && Found::from(self.disk.folder.dir(&parent))
                     .is_surely(|dir| dir.database_beside(&name).surely_exists())
         })
@@ -241,10 +221,7 @@ impl Engine {
     /// nothing else would remove them, and they would keep the directory from becoming empty. If it cannot be listed,
     /// they stay, and so does the directory.
     pub(in crate::engine) fn remove_orphans_in(&mut self, directory: LocalId) -> Result<(), Fatal> {
-        // Until `knows_databases`, a side file is a plain file. One without a row is then new, and has yet to be sent.
-        let Some(dir) = self.dir(directory).ok().filter(|_| self.knows_databases()) else {
-            return Ok(());
-        };
+        let Ok(dir) = self.dir(directory) else { return Ok(()) };
         let Some(path) = self.path_of_row(directory)? else { return Ok(()) };
         let Found::Present(names) = dir.names() else { return Ok(()) };
         for name in names {
@@ -272,4 +249,14 @@ fn remove_orphan(dir: &Dir, name: &Name) {
     {
         log::info!("event=orphaned_journal_removed path=\"{}\"", dir.path().join(name));
     }
+}
+
+/// The side files that may exist beside a name, if that is a database. One that cannot be examined counts, since
+/// the callers keep or move these files, and leaving one out could lose commits. `NAMED` lacks only the journal of
+/// a transaction over several databases, which has no fixed name.
+pub(in crate::engine) fn side_files_of(dir: &Dir, database: &Name) -> Vec<Name> {
+    let named = SideFile::NAMED.into_iter().filter_map(|kind| kind.name_beside(database));
+    // Beside a file that is no database, such a name is a user's own file. `database_beside` leaves that out.
+    let exists = |name: &Name| dir.look(name).may_exist() && dir.database_beside(name).may_exist();
+    named.filter(exists).collect()
 }

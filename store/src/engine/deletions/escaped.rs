@@ -8,9 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_types::files::{Check, Expect, FileAnswer, Source, Step, Transaction};
 use pickbox_types::history_rows::{HistoryFilter, HistoryRow, Reason};
-use pickbox_types::level::Level;
 use pickbox_types::name::RelPath;
-use pickbox_types::record::{Body, FileId};
+use pickbox_types::record::FileId;
 use pickbox_types::requests::{Answer, Freshness, HoldChoice, Query, Request};
 use pickbox_types::restoring::FileData;
 use pickbox_types::zones::Zones;
@@ -206,19 +205,10 @@ impl Engine {
     fn restore_of(&self, paths: &[RelPath]) -> Result<Transaction, Fatal> {
         let mut restore = Transaction::default();
         for path in paths {
-            let Some(HistoryRow { body, attributes, made, .. }) = self.own_deletion_at(path)?
-            else {
+            let Some(HistoryRow { body, attributes, .. }) = self.own_deletion_at(path)? else {
                 continue;
             };
-            // Until all members are upgraded to this level, a restore can only name an old version of a file.
-            let content = if self.index.level() >= Level::RULES {
-                Source::Past(Box::new(FileData { body, attributes }))
-            } else if body == Body::Directory {
-                // The files in it bring it back.
-                continue;
-            } else {
-                Source::Version(path.clone(), made)
-            };
+            let content = Source::Past(Box::new(FileData { body, attributes }));
             // A file that takes the path before the restore is committed must not be overwritten. The whole transaction
             // then fails, and its files are tried again one by one.
             restore.checks.push(Check { path: path.clone(), expect: Expect::Absent });

@@ -18,7 +18,6 @@ use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_types::history_rows::HistoryFilter;
 use pickbox_types::ignored::is_ignore_file;
 use pickbox_types::kept_cuts::GuardTerms;
-use pickbox_types::level::Level;
 use pickbox_types::op::{Change, Op};
 use pickbox_types::reconcile::{Decision, Part};
 use pickbox_types::record::{Body, FileId, Record};
@@ -79,11 +78,9 @@ impl Engine {
     }
 
     /// Whether overwrites can be held. The only node of a cluster has nowhere to take the old versions from, so a
-    /// rejection could restore nothing. Before `Level::RULES`, an admin may still go back to the former version, which
-    /// could not read a row with `HoldState::Overwrite`.
+    /// rejection could restore nothing.
     pub(super) fn has_brake(&self) -> bool {
         self.deletions.overwrites.rule != BrakeRule::Off
-            && self.index.level() >= Level::RULES
             && self.index.members().servers().count() > 1
     }
 

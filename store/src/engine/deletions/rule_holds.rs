@@ -7,7 +7,6 @@
 use pickbox_types::breaker::WINDOW_MS;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::ignored::is_ignore_file;
-use pickbox_types::level::Level;
 use pickbox_types::name::RelPath;
 use pickbox_types::record::{Body, FileId};
 
@@ -59,9 +58,8 @@ impl Engine {
         // A queued row that has a hold state was approved, and is not held again. A row outside the outbox is only
         // asked about because another one needs it. Its change is not sent yet, and is counted once it is queued.
         let is_undecided = can_ignore && row.hold.is_none() && self.pending.is_queued(id);
-        // Below this level, ignored files stay in the tree. In a small folder, even all files are under the limit.
-        let may_hold =
-            is_undecided && self.index.level() >= Level::UNTRACK && rule.is_exceeded(files, files);
+        // In a small folder, even all files are under the limit.
+        let may_hold = is_undecided && rule.is_exceeded(files, files);
         if !may_hold {
             return Ok(false);
         }

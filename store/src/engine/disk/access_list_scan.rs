@@ -1,9 +1,7 @@
 //! The state of the one-time scan of this disk for access lists (POSIX ACLs).
 //!
-//! When the cluster's level rises, the log may begin to store lists, or more about them. No file changes by that, so no
-//! event makes the engine read them. `access_lists.rs` therefore goes through all rows once.
-
-use pickbox_types::level::Level;
+//! Rows from early releases lack lists, or parts of them. No file changes by an upgrade, so no event makes the engine
+//! read them. `access_lists.rs` therefore goes through all rows once.
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
@@ -12,9 +10,9 @@ use crate::placed::LocalId;
 
 /// The row of the engine's table that exists once the scan is complete.
 const DONE_ROW: &str = "lists";
-/// The value of that row. Version 0.2.0 stored an empty one.
+/// The value of that row after a scan that left out the masks. Version 0.2.0 stored an empty one.
 const DONE: &[u8] = &[1];
-/// The value of that row after a scan at [`Level::RULES`] or later.
+/// The value of that row after a whole scan.
 const DONE_WITH_MASKS: &[u8] = &[2];
 
 /// Why the disk is scanned.
@@ -24,7 +22,7 @@ pub(in crate::engine) enum ScanReason {
     FirstRead,
     /// Version 0.2.0 read the lists, and recorded those that are too long for the log as absent.
     LongLists,
-    /// The lists were read before [`Level::RULES`], when the log had only those rights of the owning group that a
+    /// The lists were read before level 8, when the log had only those rights of the owning group that a
     /// list's mask allows.
     Masks,
 }
@@ -50,23 +48,13 @@ impl AccessListScan {
         Ok(match meta_of(index, DONE_ROW)?.as_deref() {
             None => Self::Due(ScanReason::FirstRead),
             Some([]) => Self::Due(ScanReason::LongLists),
-            // Below that level the log cannot hold the masks, so `DONE` is complete. Scanning at each start would find
-            // nothing.
-            Some(DONE) if index.level() >= Level::RULES => Self::Due(ScanReason::Masks),
+            Some(DONE) => Self::Due(ScanReason::Masks),
             Some(_) => Self::Done,
         })
     }
 
     pub(super) fn store_done(index: &IndexDb) -> Result<(), Fatal> {
-        let value = if index.level() >= Level::RULES { DONE_WITH_MASKS } else { DONE };
-        set_meta_of(index, DONE_ROW, value)
-    }
-
-    /// The scan after the level has risen to [`Level::RULES`]. One that is under way begins anew, since its rows so far
-    /// lack the masks. It keeps its reason. Only under `FirstRead` does placing a version without lists leave those on
-    /// the disk alone; under `Masks` it would remove lists that the log has not got yet.
-    pub(super) fn for_masks(self) -> Self {
-        Self::Due(self.reason().unwrap_or(ScanReason::Masks))
+        set_meta_of(index, DONE_ROW, DONE_WITH_MASKS)
     }
 
     /// Why the scan is needed; `None` once it is complete.

@@ -4,14 +4,10 @@
 //! daemon corrects it (`stand_ins` has the notes of both). Neither may be read back as a user's edit, which would
 //! remove those entries on all hosts.
 //!
-//! The log has lists since [`Level::LISTS`]. Before that level, each host keeps its own lists and rows do not contain
-//! them. So when the level comes into force, every file is examined once more. The same scan runs once after an upgrade
-//! from 0.2.0, to find the lists that are too long for the log, and once at [`Level::RULES`]: since then the log also
-//! has the rights of the owning group that the mask hides, and lists that have a mask but name nobody.
+//! Rows from early releases lack lists, or parts of them, so every file is examined once after such an upgrade.
 
 use pickbox_fs::{AccountUnknown, Accounts, Dir, ReplicatedAttributes, UserAttributes};
 use pickbox_types::access_list::{AccessList, Lists, Principal};
-use pickbox_types::level::Level;
 use pickbox_types::stat::Stat;
 use pickbox_types::xattr::Xattrs;
 
@@ -25,10 +21,6 @@ use crate::placed::{LocalId, Seen};
 const PAGE_ROWS: usize = 256;
 
 impl Engine {
-    fn has_lists(&self) -> bool {
-        self.index.level() >= Level::LISTS
-    }
-
     /// Adds to the lists that were read from the disk (`attached`) the entries of the row (`known`) whose accounts this
     /// host does not know, or that are not corrected yet: somebody who edits a list here cannot have removed them.
     pub(in crate::engine) fn with_unknown(
@@ -145,17 +137,9 @@ impl Engine {
         self.row(id).ok()??.seen?.attributes().xattrs.lists().default
     }
 
-    /// The user attributes of a file, with its lists as the log has them at its present level.
-    pub(in crate::engine) fn with_lists(&mut self, mut found: UserAttributes) -> UserAttributes {
-        // Below that level the log has neither the rights that a mask hides nor lists that name nobody.
-        if self.index.level() < Level::RULES {
-            found.lists.access = found.lists.access.and_then(AccessList::as_of_first_level);
-        }
-        if self.has_lists() {
-            with_named_lists(found, &mut self.disk.owners.accounts)
-        } else {
-            found
-        }
+    /// The user attributes of a file, with its lists as the log has them.
+    pub(in crate::engine) fn with_lists(&mut self, found: UserAttributes) -> UserAttributes {
+        with_named_lists(found, &mut self.disk.owners.accounts)
     }
 
     /// The lists to set on this disk; `None` if its lists are to stay. It fails while a look-up has no answer.
@@ -163,11 +147,11 @@ impl Engine {
         &mut self,
         wanted: &Xattrs,
     ) -> Result<Option<Lists<u32>>, AccountUnknown> {
-        // Below `Level::LISTS`, lists are each host's own. Those from that time are not in the log until the first scan
+        // In the first release, lists were each host's own. Those from that time are not in the log until the first scan
         // has read them, so a version without lists must not remove them before.
         let is_unread = self.disk.lists_read.reason() == Some(ScanReason::FirstRead);
         // A version that has lists is set even then, or this host would grant other rights than the log.
-        if !self.has_lists() || (is_unread && !wanted.has_lists()) {
+        if is_unread && !wanted.has_lists() {
             return Ok(None);
         }
         let lists = self.disk.owners.accounts.lists(wanted)?;
@@ -188,21 +172,15 @@ impl Engine {
         }
     }
 
-    /// Examines every file once after the log begins to have lists or more of them, or after an upgrade from 0.2.0.
+    /// Examines every file once, if its row may lack lists.
     pub(in crate::engine) fn lists_tick(&mut self) -> Result<(), Fatal> {
-        if self.awaits_masks() {
-            self.disk.lists_read = self.disk.lists_read.for_masks();
-            self.disk.lists_level = self.index.level();
-        }
         let (reason, after, end) = match self.disk.lists_read {
             AccessListScan::Due(reason) => (reason, None, self.rows.end()),
             AccessListScan::Running { reason, after, end } => (reason, after, end),
             AccessListScan::Done => return Ok(()),
         };
         // The scan goes by the rows, which are complete only after the first walk.
-        // Below `Level::LISTS` it would read no list and still be stored as done, so existing lists would never be
-        // sent.
-        if !self.has_lists() || !self.has_scanned() {
+        if !self.has_scanned() {
             return Ok(());
         }
         let mut page = self.tables()?.page(after, PAGE_ROWS)?;
@@ -240,12 +218,7 @@ impl Engine {
 
     /// Whether files are still to be examined for lists.
     pub(in crate::engine) fn reads_lists(&self) -> bool {
-        (self.has_lists() && self.disk.lists_read != AccessListScan::Done) || self.awaits_masks()
-    }
-
-    /// Whether the level has risen to [`Level::RULES`] since the last scan began.
-    fn awaits_masks(&self) -> bool {
-        self.disk.lists_level < Level::RULES && self.index.level() >= Level::RULES
+        self.disk.lists_read != AccessListScan::Done
     }
 }
 

@@ -1,4 +1,4 @@
-//! Replicates the modification times of directories, from [`Level::RULES`] on.
+//! Replicates the modification times of directories.
 //!
 //! Placing a file changes the time of its directory, so that time cannot be compared like other attributes, and rows do
 //! not have it. Instead, a node sends the time of a directory after a user changed it, and sets the log's time again
@@ -10,7 +10,6 @@
 
 use pickbox_fs::{Dir, FolderError, Found};
 use pickbox_types::directory_time::{presumably_shown, stands_for};
-use pickbox_types::level::Level;
 use pickbox_types::name::Name;
 use pickbox_types::observation::Hint;
 use pickbox_types::record::{Body, FileId, Record};
@@ -35,8 +34,8 @@ const SETTLED_ROW: &str = "directory_times";
 impl Engine {
     /// Whether the time of a directory is replicated. The top of the folder and the quarantine have no record in the
     /// log.
-    fn has_directory_time(&self, id: LocalId) -> bool {
-        self.index.level() >= Level::RULES && !matches!(id, LocalId::ROOT | LocalId::QUARANTINE)
+    fn has_directory_time(id: LocalId) -> bool {
+        !matches!(id, LocalId::ROOT | LocalId::QUARANTINE)
     }
 
     fn directory_record(&self, id: LocalId) -> Result<Option<Record>, Fatal> {
@@ -50,14 +49,14 @@ impl Engine {
         // after that (`has_scanned`) is a user's, and its time must be sent.
         let is_joining = self.lifecycle.adoption.is_some() && !self.has_scanned();
         // Their directories have the time at which they were copied here, which would replace the log's on all hosts.
-        if self.has_directory_time(id) && !is_joining {
+        if Self::has_directory_time(id) && !is_joining {
             self.disk.times.edit(id, Edit::Entries, self.clock.now_ms);
         }
     }
 
     /// Notes that the log gets this directory from this node, and needs its time.
     pub(in crate::engine) fn directory_proposed(&mut self, id: LocalId) {
-        if self.has_directory_time(id) {
+        if Self::has_directory_time(id) {
             self.disk.times.edit(id, Edit::Entries, self.clock.now_ms);
         }
     }
@@ -102,7 +101,7 @@ impl Engine {
 
     /// Notes that the daemon is about to write to a directory, so that the time this gives it is not sent.
     fn note_write(&mut self, id: LocalId, write: Write) {
-        if !self.has_directory_time(id) {
+        if !Self::has_directory_time(id) {
             return;
         }
         let mut shown = None;
@@ -126,9 +125,6 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Result<(), Fatal> {
-        if self.index.level() < Level::RULES {
-            return Ok(());
-        }
         let former = self.tables()?.shared(id)?;
         let kind = |row: &Placed| row.seen.as_ref().map(|seen| seen.stat.kind);
         match &former {
@@ -158,7 +154,7 @@ impl Engine {
 
     /// Gives a directory the log's time, because it has just become the log's directory.
     pub(in crate::engine) fn directory_joined(&mut self, id: LocalId) {
-        if self.has_directory_time(id) {
+        if Self::has_directory_time(id) {
             self.disk.times.doubt(id, self.clock.now_ms);
         }
     }
@@ -175,7 +171,7 @@ impl Engine {
         let is_event = hint.has(Hint::ATTRIBUTES.with(Hint::WROTE));
         // Only an event that may have set the time, or a walk, tells something. Changes of entries are noted elsewhere.
         let is_telling = is_event || hint.has(Hint::SCANNED);
-        if self.index.level() < Level::RULES || !is_telling {
+        if !is_telling {
             return Ok(());
         }
         let Some(id) = self.tables()?.at(parent, name)? else { return Ok(()) };
@@ -362,9 +358,8 @@ impl Engine {
     pub(in crate::engine) fn settle_directory_times(&mut self) -> Result<(), Fatal> {
         self.set_directory_times(u64::MAX, usize::MAX)?;
         // That holds only if the first walk has seen all directories, and none is left with the daemon's time.
-        // Otherwise the next run would send the time of an arrival as a user's. Below `Level::RULES` no time was set at
-        // all.
-        if self.index.level() >= Level::RULES && self.has_scanned() && self.disk.times.len() == 0 {
+        // Otherwise the next run would send the time of an arrival as a user's.
+        if self.has_scanned() && self.disk.times.len() == 0 {
             // File times are coarse, so a user's change just after the stop could otherwise look older than it.
             let secs = wall_time(&self.disk.folder).secs.saturating_sub(COARSE_SECS);
             self.set_meta(SETTLED_ROW, &secs.to_le_bytes())?;

@@ -65,7 +65,6 @@ use std::sync::Arc;
 
 use foldhash::HashMap;
 use pickbox_fs::{Dir, Folder};
-use pickbox_types::level::Level;
 
 use self::access_list_scan::AccessListScan;
 use self::account_waits::UnnamedRows;
@@ -115,9 +114,6 @@ pub(super) struct DiskState {
     long_lists: BTreeSet<LocalId>,
     /// How far the one-time scan for access lists is.
     pub(super) lists_read: AccessListScan,
-    /// The cluster's level, the version of the log's rules, for which `lists_read` holds. When it rises to
-    /// `Level::RULES`, the log stores more about lists, and the scan begins anew.
-    lists_level: Level,
     mode: FolderMode,
 }
 
@@ -167,7 +163,6 @@ impl DiskState {
             unnamed: UnnamedRows::default(),
             long_lists: BTreeSet::new(),
             lists_read: AccessListScan::load(index)?,
-            lists_level: index.level(),
             // `load_folder_mode` sets `Awaited` later in the start, if the node is new.
             mode: FolderMode::Settled,
         })

@@ -6,7 +6,6 @@
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::forget::{ForgetMode, ForgetProgress, ForgetReport};
-use pickbox_types::level::Level;
 use pickbox_types::op::{Op, Outcome};
 use pickbox_types::requests::{Answer, Query, Request};
 
@@ -19,15 +18,6 @@ impl Engine {
     /// Reports what forgetting a path concerns, and proposes it unless this is a dry run.
     pub(in crate::engine) fn forget_request(&mut self, request: Request) -> Result<(), Fatal> {
         let Query::Forget(path, mode) = request.query.clone() else { return Ok(()) };
-        // A member that is not upgraded could not apply the entry.
-        if self.index.level() < Level::RULES {
-            (request.reply)(Answer::Blocked(
-                "versions can be forgotten only after the upgrade is finished: update all hosts and run \
-                 `pickbox finish-upgrade`. Nothing was changed"
-                    .to_owned(),
-            ));
-            return Ok(());
-        }
         let Some(plan) = self.index.forget_plan(&path)? else {
             (request.reply)(Answer::NotFound);
             return Ok(());

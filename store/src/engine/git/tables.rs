@@ -10,7 +10,6 @@
 //! git also deletes tables that the list does not name: at `git gc`, and when a running command finds another list.
 //! Those with the updates of a lost list come back too, until a user deletes them with `pickbox rm`.
 
-use pickbox_types::level::Level;
 use pickbox_types::reconcile::Base;
 use pickbox_types::record::Body;
 use pickbox_types::reftable;
@@ -39,10 +38,7 @@ impl Engine {
         base: &Base,
     ) -> Result<TableDeletion, Fatal> {
         let name = &base.view.place.name;
-        // Below this level, the log does not record what a lost list had in common with the winner, so the lost updates
-        // cannot be told from the others. The wait for the list is skipped too, which only keeps the behaviour of the
-        // older versions.
-        if !reftable::is_table(name) || self.index.level() < Level::RULES {
+        if !reftable::is_table(name) {
             return Ok(TableDeletion::Send);
         }
         // Without a directory in the log, there is no list to look up.

@@ -5,7 +5,6 @@
 //! fingerprint of what an index stages, or the newest update index of a list of ref tables.
 
 use pickbox_fs::{Dir, Found};
-use pickbox_types::level::Level;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::op::{Incoming, Note};
 use pickbox_types::record::Body;
@@ -58,10 +57,6 @@ impl Engine {
         else {
             return Ok(Ok(None));
         };
-        // Members that are not upgraded yet do not know notes.
-        if self.index.level() < Level::RULES {
-            return Ok(Ok(None));
-        }
         let Some((directory, name)) = path.split() else { return Ok(Ok(None)) };
         // `index` is a common name. Only beside a `HEAD` is it git's.
         let head = directory.join(&named("HEAD"));

@@ -18,6 +18,7 @@ use pickbox_types::requests::Answer;
 use crate::agreed::{Effects, Touched};
 use crate::engine::deliveries::{inflated_bytes, stored_bytes};
 use crate::engine::fatal::Fatal;
+use crate::engine::lifecycle::StartPhase;
 use crate::engine::outbound::in_flight::{Flight, InFlight, payload_crc};
 use crate::engine::outbound::transfers::content_of;
 use crate::engine::ports::Outgoing;
@@ -116,9 +117,9 @@ impl Engine {
                     self.outbound.pace.share(self.clock.now_ms);
                 }
                 // The proposal of this run has arrived, so the log can stop sending it. Serials are counted for each
-                // node and run, so another node's entry or a replayed one (not `is_live`) says nothing about it.
+                // node and run, so another node's entry or a replayed one (not `has_opened`) says nothing about it.
                 // The test of the serial is only defensive: `takes_outcome` has set `last_serial` from this entry.
-                if origin == self.me && serial == self.outbound.last_serial && self.is_live() {
+                if origin == self.me && serial == self.outbound.last_serial && self.has_opened() {
                     self.out.push_back(Outgoing::Log(Command::Settled(serial)));
                 }
             }
@@ -136,7 +137,8 @@ impl Engine {
             // an effect or uses a serial.
             _ => {}
         }
-        Ok(())
+        // The entry may have opened this run, or raised the level.
+        self.go_live_if_allowed()
     }
 
     /// The work that every kind of entry needs.
@@ -214,9 +216,9 @@ impl Engine {
     /// sent for ever. The duplicate is only defensive: the first entry with a serial ends the flight.
     fn drop_ineffective_proposal(&mut self, origin: NodeId, serial: Serial) -> Result<(), Fatal> {
         let has_serial = |in_flight: &mut InFlight| in_flight.proposal.serial == serial;
-        // Another node's proposal may have the same serial as the one in flight here. The test of `is_live` is only
+        // Another node's proposal may have the same serial as the one in flight here. The test of `has_opened` is only
         // defensive: nothing is in flight during the replay.
-        if origin != self.me || !self.is_live() {
+        if origin != self.me || !self.has_opened() {
             return Ok(());
         }
         let Some(in_flight) = self.outbound.in_flight.take_if(has_serial) else { return Ok(()) };
@@ -307,22 +309,22 @@ impl Engine {
         }
         // The replay also passes the openings of this node's former runs. Going live at one of them would compare the
         // disk with an old state of the log.
-        if node == self.me && incarnation == self.incarnation { self.open_run() } else { Ok(()) }
+        if node == self.me && incarnation == self.incarnation {
+            self.open_run();
+        }
+        Ok(())
     }
 
-    /// Begins to propose and to place. The log has this run's opening entry, so everything that a former run proposed
-    /// is decided. It is also called if a state that was taken over has that entry. A second call would reset the
-    /// serial.
-    pub(in crate::engine) fn open_run(&mut self) -> Result<(), Fatal> {
-        if self.is_live() {
-            return Ok(());
+    /// Lets this node propose. The log has this run's opening entry, so everything that a former run proposed is
+    /// decided. It is also called if a state that was taken over has that entry. A second call would reset the serial.
+    pub(in crate::engine) fn open_run(&mut self) {
+        if self.has_opened() {
+            return;
         }
-        // Contents that the start found in staging go to the history unless a file needs them, which is known only now.
-        self.retire_found()?;
+        self.lifecycle.phase = StartPhase::Opened;
         // The opening entry was the first proposal of this run.
         self.outbound.last_serial = Serial::new(1);
         self.out.push_back(Outgoing::Log(Command::Settled(self.outbound.last_serial)));
-        self.go_live()
     }
 
     /// Compares all files that a change touched, and keeps the contents that it carried.
@@ -333,8 +335,6 @@ impl Engine {
         // The check for mass deletions has to know a directory's former path: installers rename the old version aside
         // before they delete it, and put the new files there.
         self.note_renames(touched);
-        // An edit in quarantine may have to return into a deleted directory, and needs its name and rights for that.
-        self.note_deleted_directories(touched);
         // New ignore rules have to be in force before any file of the change is compared.
         self.rules_touched(change, touched)?;
         let inline = change.inline_contents();

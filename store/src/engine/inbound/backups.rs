@@ -12,12 +12,9 @@
 //! |---|---|---|
 //! | rename | edit | edited: the edit is older than the rename on its disk, or the file was open then |
 //! | edit | rename | renamed: the edit had not arrived on its disk |
-//!
-//! The log has the operations for this only from `Level::RULES` on, so nothing is noted below that level.
 
 use pickbox_fs::lease::Lease;
 use pickbox_fs::{Dir, Found};
-use pickbox_types::level::Level;
 use pickbox_types::name::{DEPTH_MAX, Name, PATH_BYTES_MAX, RelPath};
 use pickbox_types::op::{Change, Location, Note, Op, Outcome, Parent};
 use pickbox_types::reconcile::{Base, Place};
@@ -74,9 +71,6 @@ impl Engine {
         else {
             return Ok(None);
         };
-        if self.index.level() < Level::RULES {
-            return Ok(None);
-        }
         // The watcher may not have reported the new file yet. A failed look counts as a file, or an edit could be
         // hidden. A directory at the name is no new version of the file. After any other rename there is no note, and
         // an edit rightly follows the file without a conflict. A name like `x.bak` is enough by itself, since the
@@ -111,9 +105,6 @@ impl Engine {
         dir: &Dir,
         name: &Name,
     ) -> Result<(), Fatal> {
-        if self.index.level() < Level::RULES {
-            return Ok(());
-        }
         let Some(base) = &row.base else { return Ok(()) };
         let Some(from) = self.path_of_row(row.parent)?.map(|above| above.join(&row.name)) else {
             return Ok(());
@@ -190,9 +181,6 @@ impl Engine {
     /// carried edit. It is if a user of this host renamed a directory above it after that version was made: the user
     /// has not seen it.
     pub(super) fn edit_arrived(&mut self, row: &Placed) -> Result<(), Fatal> {
-        if self.index.level() < Level::RULES {
-            return Ok(());
-        }
         let Some(base) = &row.base else { return Ok(()) };
         // A version with the bytes that the user saw hides nothing, and a copy of it would be a false conflict.
         let Some(record) =
@@ -225,9 +213,6 @@ impl Engine {
         outcomes: &[Outcome],
         touched: &[Touched],
     ) -> Result<(), Fatal> {
-        if self.index.level() < Level::RULES {
-            return Ok(());
-        }
         for touch in touched {
             // An operation also touches other files than its own, such as a conflict copy, hence the test of `id`. An
             // edit with another outcome than `Done` has not put new bytes into the file, so nothing is hidden there.

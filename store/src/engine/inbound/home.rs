@@ -5,13 +5,9 @@
 //! access rights, so that they can be made again. No other directory stands in for a missing one: it might show a
 //! private file to more users.
 
-use std::collections::BTreeMap;
-
-use pickbox_types::level::Level;
 use pickbox_types::name::{DEPTH_MAX, Name, RelPath};
 use pickbox_types::record::{Attributes, Body, FileId};
 
-use crate::agreed::Touched;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::{former_file, former_name};
 use crate::engine::state::Engine;
@@ -22,14 +18,6 @@ use crate::placed::{LocalId, Placed};
 pub const LOST_AND_FOUND: &str = "pickbox-lost+found";
 /// The mode of a directory whose former rights are not known. It may have been private.
 const PRIVATE_MODE: u16 = 0o700;
-
-/// The most deleted directories that are remembered.
-const DELETED_MAX: usize = 4096;
-
-/// The last places of directories that were deleted while something was in quarantine. The history has them only from
-/// [`Level::LISTS`] on.
-#[derive(Debug, Default)]
-pub(super) struct DeletedDirectories(BTreeMap<FileId, LastPlace>);
 
 /// A directory that has to be made again.
 #[derive(Clone, Debug)]
@@ -66,36 +54,6 @@ impl<Id: Copy> Home<Id> {
 }
 
 impl Engine {
-    /// Remembers the directories that a change deletes, as long as a home may lead through them.
-    pub(super) fn note_deleted_directories(&mut self, touched: &[Touched]) {
-        let DeletedDirectories(deleted) = &mut self.inbound.deleted_directories;
-        // From that level on the history has them, and with nothing in quarantine no home is asked for. A file whose
-        // directory is forgotten, here or at a restart, and is not in the history either, goes to `LOST_AND_FOUND`.
-        if self.index.level() >= Level::LISTS || self.pending.quarantined().next().is_none() {
-            return deleted.clear();
-        }
-        for touch in touched.iter().filter(|touch| touch.after.is_none()) {
-            if let Some(last) = touch.before.as_ref().filter(|last| last.body == Body::Directory)
-                // This bounds the memory that a mass deletion takes. Further directories are forgotten.
-                && deleted.len() < DELETED_MAX
-            {
-                let parent = Trace::File(last.parent);
-                let attributes = Some(last.attributes.clone());
-                deleted.insert(touch.id, LastPlace { parent, name: last.name.clone(), attributes });
-            }
-        }
-    }
-
-    /// Where a file or directory is, or was when the log deleted it.
-    fn last_place(&self, of: &Trace) -> Result<Option<LastPlace>, Fatal> {
-        if let Trace::File(id) = of
-            && let Some(place) = self.inbound.deleted_directories.0.get(id)
-        {
-            return Ok(Some(place.clone()));
-        }
-        Ok(self.index.last_place(of)?)
-    }
-
     /// The home of a row in quarantine, in the log's tree.
     pub(in crate::engine) fn home_in_log(&self, row: &Placed) -> Result<Home<FileId>, Fatal> {
         self.home(row, FileId::ROOT, |id| Ok(self.is_logged_directory(id)?.then_some(id)))
@@ -163,7 +121,8 @@ impl Engine {
                     missing.reverse();
                     return Ok(Home { top, missing, name });
                 }
-                let Some(LastPlace { parent, name, attributes }) = self.last_place(&at)? else {
+                let Some(LastPlace { parent, name, attributes }) = self.index.last_place(&at)?
+                else {
                     break;
                 };
                 missing.push(MissingDirectory::new(name, attributes));
@@ -183,7 +142,7 @@ impl Engine {
         else {
             return Ok(Vec::new());
         };
-        let last = self.last_place(&Trace::File(file))?;
+        let last = self.index.last_place(&Trace::File(file))?;
         let mut places: Vec<_> = last.into_iter().map(|last| (last.parent, last.name)).collect();
         if let Some(base) = &row.base
             // Any other file here is *evicted*: it only waits for its name, and belongs where the log has it. Its base

@@ -97,7 +97,6 @@ use self::carried_edits::CarriedEdits;
 use self::content_search::ContentSearch;
 use self::database_writes::DatabaseWrites;
 use self::displaced_hashes::DisplacedHashes;
-use self::home::DeletedDirectories;
 use self::incoming::Incoming;
 use self::landed_rows::LandedRows;
 use self::open_swaps::Swaps;
@@ -123,7 +122,6 @@ pub(super) struct Inbound {
     swept: LocalId,
     /// Large files in quarantine that are hashed in part.
     hashes: DisplacedHashes,
-    deleted_directories: DeletedDirectories,
     pub(super) carried: CarriedEdits,
     /// Names in quarantine that have lost their rows. Each may be a user's newest edit, and gets a new row.
     pub(super) unclaimed: BTreeSet<Name>,

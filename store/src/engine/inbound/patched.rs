@@ -23,6 +23,7 @@ use crate::background::{Background, DeferredJobs};
 use crate::contents::live_file::LiveFile;
 use crate::contents::staging::LEFT_BYTES;
 use crate::contents::{ContentCommand, FetchForm};
+use crate::engine::databases::side_files::side_files_of;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::staged::whole_name;
@@ -173,7 +174,7 @@ impl Engine {
             Some(MustCopy::CopyHasEnded)
         } else if self.scrubs.distrusts(local) {
             Some(MustCopy::MayBeCorrupt)
-        } else if !self.side_files_of(dir, &row.name).is_empty() {
+        } else if !side_files_of(dir, &row.name).is_empty() {
             Some(MustCopy::HasSideFiles)
         } else {
             None
@@ -263,7 +264,7 @@ impl Engine {
         let dir = self.dir(row.parent).ok()?;
         // The copy would inherit the damage of a corrupt file. And the version of a database includes the commits in
         // its write-ahead log, which a copy of the file alone would lose.
-        if self.scrubs.distrusts(local) || !self.side_files_of(&dir, &row.name).is_empty() {
+        if self.scrubs.distrusts(local) || !side_files_of(&dir, &row.name).is_empty() {
             return None;
         }
         Some(Start::Live(LiveFile::open_in(&dir, &row.name, row.seen.as_ref()?.stat).ok()?, opened))
@@ -375,7 +376,7 @@ impl Engine {
             return Ok(Some(false));
         };
         // A database with side files is never patched in place, and they may hold a program's commits.
-        if !self.side_files_of(&dir, &row.name).is_empty() {
+        if !side_files_of(&dir, &row.name).is_empty() {
             return Ok(Some(false));
         }
         // A running job counts only if the file has not changed since the job began. Its verdict could otherwise miss

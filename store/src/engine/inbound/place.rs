@@ -600,8 +600,7 @@ impl Engine {
     }
 
     /// Removes a directory that is empty but for leftovers: dead sockets, and ignored files that the rule
-    /// `ignored=disposable` gives up. `protects_ignored` only tests the level of the cluster. Below that level, all
-    /// nodes behave as version 0.2.0, where leftovers keep the directory.
+    /// `ignored=disposable` gives up.
     pub(super) fn remove_directory(
         &mut self,
         local: LocalId,
@@ -609,7 +608,7 @@ impl Engine {
         name: &Name,
     ) -> Result<Result<(), FolderError>, Fatal> {
         match parent.rmdir(name) {
-            Err(FolderError::NotEmpty(_)) if self.protects_ignored() => {
+            Err(FolderError::NotEmpty(_)) => {
                 self.remove_leftovers(local)?;
             }
             other => return Ok(other),

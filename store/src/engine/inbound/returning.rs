@@ -8,7 +8,6 @@
 use std::sync::Arc;
 
 use pickbox_fs::{Dir, FolderError, Properties};
-use pickbox_types::level::Level;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{self, Observation};
 use pickbox_types::op::Note;
@@ -109,8 +108,6 @@ impl Engine {
             // A directory or symlink returns all the same, but is not listed. The log does not demand this limit: it
             // would take the note for any kind.
             && seen.stat.kind == Kind::File
-            // The log can list such a conflict only from this level on.
-            && self.index.level() >= Level::RULES
         {
             self.inbound.carried.came_late(&seen.stat, file);
             self.save_carried();

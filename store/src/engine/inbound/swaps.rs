@@ -2,8 +2,8 @@
 //!
 //! A deployment *swaps* directories by `mv site old; mv new site`. In between, a program on another host may run `mkdir
 //! -p site/cache`. The renamed directory, the *successor*, keeps the name. The local one is merged into it, or becomes
-//! a conflict copy if a merge would lose a file or show one to more users. The cluster does this from `Level::RULES`
-//! on, and the log's side is in `agreed/swaps.rs`.
+//! a conflict copy if a merge would lose a file or show one to more users. The log's side is in
+//! `agreed/swaps.rs`.
 //!
 //! Here the two directories are exchanged in one step, because a program that runs `mkdir -p` in a loop would fill the
 //! name again after a removal. Then the entries of the local one move over.
@@ -11,7 +11,6 @@
 use std::sync::Arc;
 
 use pickbox_fs::{Dir, Found};
-use pickbox_types::level::Level;
 use pickbox_types::name::Name;
 use pickbox_types::record::{Body, FileId, Record};
 use pickbox_types::stat::Kind;
@@ -74,8 +73,7 @@ impl Engine {
     pub(in crate::engine) fn vacate_name(&mut self, row: &Placed) {
         // The base counts too: a walk may have missed the directory at its former name, and so cleared `seen`.
         let was_directory = row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory);
-        // Below `Level::RULES` the log does not give the name to a successor, so keeping it free would gain nothing.
-        if (was_directory || directory_of(row).is_some()) && self.index.level() >= Level::RULES {
+        if was_directory || directory_of(row).is_some() {
             self.inbound.swaps.vacate(row.parent, row.name.clone(), self.clock.now_ms);
         }
     }
@@ -101,8 +99,8 @@ impl Engine {
 
     /// The directory that the log has moved to the name of this local one, while it is still elsewhere on this disk.
     pub(super) fn successor_of(&self, id: LocalId, row: &Placed) -> Result<Option<FileId>, Fatal> {
-        // The log merges only directories in this way, and only from this level on. The disk must not do otherwise.
-        if self.index.level() < Level::RULES || directory_of(row).is_none() {
+        // The log merges only directories in this way. The disk must not do otherwise.
+        if directory_of(row).is_none() {
             return Ok(None);
         }
         let Some(parent) = self.file_of(row.parent)? else { return Ok(None) };

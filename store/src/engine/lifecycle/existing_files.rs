@@ -12,6 +12,7 @@ use pickbox_fs::{Dir, FolderError, Found};
 use pickbox_types::name::{DEPTH_MAX, Name, RelPath};
 use pickbox_types::stat::{Kind, Stat};
 
+use crate::engine::databases::side_files::side_files_of;
 use crate::engine::disk::state_dir::DISCARDED;
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::Start;
@@ -219,7 +220,7 @@ impl Engine {
             // The journal or write-ahead log of a database belongs to that file, and must not meet the cluster's
             // version.
             // They are listed before the move, while the database beside them still shows what they are.
-            let side_files = self.side_files_of(&dir, &row.name);
+            let side_files = side_files_of(&dir, &row.name);
             move_aside(&dir, &row.name, &to)?;
             side_files.iter().try_for_each(|name| move_aside(&dir, name, &to))
         });

@@ -1,7 +1,6 @@
 //! Tells the log which files were in the folder before it was replicated: the *first files*. Their creations get a
 //! note, so that an undo does not take them for new files and delete them.
 
-use pickbox_types::level::Level;
 use pickbox_types::time::Time;
 
 use crate::engine::fatal::Fatal;
@@ -32,12 +31,9 @@ impl Engine {
     /// Whether the proposal that creates the file of a row marks it as a first file.
     pub(in crate::engine) fn is_first_file(&self, row: &Placed) -> bool {
         let known = self.lifecycle.first_files_before.zip(row.seen.as_ref());
-        // Lower levels of the log's rules have no such note. A row with a base was in the log before. `was_there` goes
-        // by the birth time, so a file that was edited since still counts; without birth times, it goes by the change
-        // time.
-        self.index.level() >= Level::UNTRACK
-            && row.base.is_none()
-            && known.is_some_and(|(since, seen)| was_there(&seen.stat, since))
+        // A row with a base was in the log before. `was_there` goes by the birth time, so a file that was edited since
+        // still counts; without birth times, it goes by the change time.
+        row.base.is_none() && known.is_some_and(|(since, seen)| was_there(&seen.stat, since))
     }
 
     /// Ends the notes when all first files are in the log. An old file that turns up later was moved in by a user.

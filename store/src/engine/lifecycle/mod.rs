@@ -86,6 +86,8 @@ pub(super) enum StartPhase {
     /// The log is applied up to the opening entry of this run. Disk and log are not compared yet.
     #[default]
     Replaying,
+    /// The log has the opening entry of this run, but its level is too old to replicate files. Only a raise is proposed.
+    Opened,
     /// Disk and log are compared, but the first scan of the folder is not complete. `is_live` holds from here on.
     Scanning,
     /// The first scan is complete: `has_scanned`.

@@ -19,6 +19,7 @@ use super::outage_matching::OutageSpan;
 use super::own_verdict::{OwnFile, OwnVerdict};
 use crate::agreed::Touched;
 use crate::contents::file_hash::begins_with;
+use crate::engine::databases::side_files::side_files_of;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed, Seen};
@@ -255,7 +256,7 @@ impl Engine {
         let is_synced_database = is_on_this_disk
             && database.may_be(|(dir, database)| {
                 database.header.is_complete(seen.stat.size)
-                    || !self.side_files_of(dir, &row.name).is_empty()
+                    || !side_files_of(dir, &row.name).is_empty()
             });
 
         let has_former_bytes = self.has_former_bytes(seen, version.file)?;

@@ -20,7 +20,7 @@ use pickbox_types::record::FileId;
 use crate::background::{Bell, DeferredJobs};
 use crate::engine::clients::Clients;
 use crate::engine::clock::Clock;
-use crate::engine::cluster::{ClusterState, Metrics, founding_mark};
+use crate::engine::cluster::{ClusterState, Metrics};
 use crate::engine::cuts::{CutEvent, Cuts, noted_turns};
 use crate::engine::databases::Databases;
 use crate::engine::deletions::Deletions;
@@ -142,7 +142,6 @@ impl Engine {
     ) -> Result<Self, Fatal> {
         let lifecycle = Self::first_lifecycle(&options, &index)?;
         let EngineOptions { me, name, incarnation, folder, state, history, .. } = options;
-        let is_founding = founding_mark::exists(&state, options.newest)?;
         let mounts = Mounts::new(&folder, Saves::load(state.dir()?)?);
         let directories = Directories { folder, state, history };
         let is_simulated = directories.folder.is_simulated();
@@ -160,7 +159,7 @@ impl Engine {
             deletions: Deletions::new(options.holds, options.brake, is_simulated),
             lost_lists: LostLists::default(),
             sightings: Sightings::default(),
-            cluster: ClusterState::new(options.newest, is_founding),
+            cluster: ClusterState::new(options.newest),
             clients: Clients::new(incarnation),
             inbound: Inbound::default(),
             contents: Contents::default(),
@@ -205,8 +204,6 @@ impl Engine {
     fn recover_rows(mut self, former: &[Vec<u8>]) -> Result<Self, Fatal> {
         self.detect_outage()?;
         self.lifecycle.kept_log.checkpointed(self.lifecycle.checkpoint.floor.index);
-        // Above the first level, this shuts out nodes of the first release, which would skip entries.
-        self.require_current_protocol();
         let mut before = BTreeMap::new();
         let mut noted = Vec::new();
         // Attributes and owners that the last run may have set only in part. They must not pass for a user's change.
@@ -359,9 +356,13 @@ impl Engine {
         self.out.push_back(Outgoing::Log(Command::Propose(Arc::new(proposal))));
     }
 
-    /// The opening entry of this run is applied: from now on disk and log are compared.
+    /// The opening entry of this run is applied, and the level is high enough: from now on disk and log are compared.
     pub(in crate::engine) fn go_live(&mut self) -> Result<(), Fatal> {
+        // Contents that the start found in staging go to the history unless a file needs them, which is known only now.
+        self.retire_found()?;
         self.lifecycle.phase = StartPhase::Scanning;
+        // The cluster may just have come from a level at which ignored files stayed in its tree.
+        self.search_for_ignored(FileId::ROOT);
         // A power outage loses the rows of the files that were placed or sent just before it.
         if self.lifecycle.outage.is_some() {
             self.ask_after_long_absence()?;

@@ -7,12 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use foldhash::HashMap;
-use pickbox_support::terminal::shell_word;
-use pickbox_types::level::Level;
 use pickbox_types::name::RelPath;
 use pickbox_types::observation::{Question, WatchFocus};
 use pickbox_types::record::FileId;
-use pickbox_types::rules::RuleKey;
 use pickbox_types::services::Readers;
 use pickbox_types::zones::{Zone, Zones};
 
@@ -123,48 +120,24 @@ impl Engine {
         self.follow_readers();
     }
 
-    /// The services of other writers for which `wanted` is what is known about programs that read their files on this
-    /// host. There are none (`DeclaredNone`) if the admin has said so for this host, or for all hosts that have the
-    /// service. The second needs the admin's consent (`AwaitsConsent`) while the rule `defaults` keeps the service at
-    /// the behaviour of an earlier release.
-    fn services_with(&self, wanted: Readers) -> impl Iterator<Item = RelPath> {
+    /// The services of other writers whose files no program reads on this host: the admin has said so for this host, or
+    /// for all hosts that have the service.
+    fn services_without_readers(&self) -> impl Iterator<Item = RelPath> {
         let name = self.member_name(self.me);
         let rules = self.index.rules();
         rules.writers().filter_map(move |(directory, writer)| {
             let service = self.index.services().at(&directory)?;
-            let is_current = rules.has_current_defaults(&directory, self.index.level());
             // On the writer, the service itself reads the files, whatever is declared about other programs.
             let is_wanted =
-                writer.node != name && Readers::on(&name, service, is_current) == wanted;
+                writer.node != name && Readers::on(&name, service) == Readers::DeclaredNone;
             is_wanted.then_some(directory)
-        })
-    }
-
-    /// The notices for services whose changed files this host copies whole only because they keep the defaults of an
-    /// older version: a program here may rely on whole files, until the admin says otherwise.
-    pub(in crate::engine) fn reader_notices(&self) -> impl Iterator<Item = String> {
-        // The advice is only given where it would help. Below `UPKEEP`, a service keeps the older defaults even without
-        // the rule. And without patches, there are no changed blocks to write.
-        let can_be_ended = |directory: &RelPath| {
-            self.index.level() >= Level::UPKEEP
-                && self.index.rules().has_patches(directory, self.index.level())
-        };
-        self.services_with(Readers::AwaitsConsent).filter(can_be_ended).filter_map(|directory| {
-            let rules = self.index.rules().deciding(directory.as_bytes(), true);
-            let rule = rules.into_iter().find(|rule| rule.assignment.key() == RuleKey::Defaults)?;
-            Some(format!(
-                "this host does not have the service in {directory}, and copies its changed files whole at each cut. If \
-                 no program reads them on such hosts, run `pickbox rule unset {} defaults` to write only the changed \
-                 blocks. Take backups there with `pickbox export PATH`",
-                shell_word(rule.pattern.as_str())
-            ))
         })
     }
 
     /// Tells the content worker in which services no program reads files on this host. There it may write a new version
     /// into the *spare* of any file, its kept former version. Elsewhere a reader may still hold pages of that.
     fn follow_readers(&mut self) {
-        let zones: Zones = self.services_with(Readers::DeclaredNone).collect();
+        let zones: Zones = self.services_without_readers().collect();
         if zones != self.order.services.without_readers {
             self.order.services.without_readers = zones.clone();
             self.out.push_back(Outgoing::Content(ContentCommand::WithoutReaders(zones)));

@@ -9,7 +9,6 @@
 
 use pickbox_fs::{FolderError, Found};
 use pickbox_types::content_id::INLINE_BYTES_MAX;
-use pickbox_types::level::Level;
 use pickbox_types::name::Name;
 use pickbox_types::record::FileId;
 use pickbox_types::stat::{Kind, Stat};
@@ -37,10 +36,6 @@ fn is_bulky(stat: &Stat) -> bool {
 impl Engine {
     /// Why the change of a row waits for what has taken its name, or may be about to; `None` if it does not.
     pub(super) fn wait_for_heir(&mut self, id: LocalId) -> Result<Option<Blocker>, Fatal> {
-        // A cluster keeps the behaviour of older versions until its admin raises the level of the log.
-        if self.index.level() < Level::RULES {
-            return Ok(None);
-        }
         // If the heir was renamed too, it may be waiting for an heir of its own.
         let mut at = id;
         for _ in 0..CHAIN_MAX {
@@ -132,14 +127,14 @@ impl Engine {
         let waited_ms = order.vacated_for_ms(id, record.named, self.clock.now_ms);
         let was_bulky = row.seen.as_ref().is_some_and(|seen| is_bulky(&seen.stat));
         // The second rename of a swap may not have happened yet, so each rename waits a moment for it.
-        let swap_ms = match self.index.level() {
+        let swap_ms = if self.clients.barriers.flushes.await_commit() {
             // A client waits for the changes that were made before its flush, and is not delayed for one that may
             // follow.
-            _ if self.clients.barriers.flushes.await_commit() => 0,
-            _ if was_bulky => SWAP_MS,
-            // Below that level, small files keep the behaviour of older versions.
-            level if level >= Level::UNTRACK => SMALL_SWAP_MS,
-            _ => 0,
+            0
+        } else if was_bulky {
+            SWAP_MS
+        } else {
+            SMALL_SWAP_MS
         };
         if waited_ms < swap_ms {
             order.wake_at(self.clock.now_ms + swap_ms - waited_ms, self.clock.now_ms);
@@ -189,10 +184,6 @@ impl Engine {
     /// name that the file still has on this disk.
     pub(super) fn heir_coming_in(&mut self, id: FileId) -> Result<Option<FileId>, Fatal> {
         let Some(local) = self.row_of(id)? else { return Ok(None) };
-        // A cluster keeps the behaviour of older versions until its admin raises the level of the log.
-        if self.index.level() < Level::RULES {
-            return Ok(None);
-        }
         let mut leaving = vec![local];
         // A deleted file also stays while a directory above it waits for an heir, or the old directory would be empty
         // until the new one has arrived. A file that still has a record only moves, and waits just for its own heir.

@@ -3,6 +3,8 @@
 
 use std::collections::VecDeque;
 
+use pickbox_types::op::Op;
+
 use super::api_write::{ApiWrite, Sent};
 use crate::contents::Ticket;
 use crate::engine::clients::pending_transactions::Part;
@@ -45,6 +47,12 @@ impl ApiQueue {
 
     pub(super) fn pop_front(&mut self) -> Option<ApiWrite> {
         self.writes.pop_front().inspect(|write| self.bytes -= write.bytes())
+    }
+
+    /// Takes the first write that raises the level.
+    pub(super) fn take_raise(&mut self) -> Option<ApiWrite> {
+        let at = self.writes.iter().position(|write| matches!(write.op, Op::Raise(_)))?;
+        self.writes.remove(at).inspect(|write| self.bytes -= write.bytes())
     }
 
     pub(in crate::engine) fn take_all(&mut self) -> VecDeque<ApiWrite> {

@@ -1,7 +1,7 @@
 //! A write that a client has asked for, such as a transaction on files, a lock or a rule. It goes into the log without
 //! passing through the folder, and is answered when its entry is applied.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use pickbox_types::files::Step;
 use pickbox_types::locks::LockOp;
@@ -24,9 +24,6 @@ pub(in crate::engine) struct ApiWrite {
     /// Its contents that are too large for the log, by the tickets of their offers to the other nodes. A majority must
     /// hold them before the write is proposed.
     pub(in crate::engine) large: BTreeMap<Ticket, pending_transactions::Part>,
-    /// The files that a restore gives a former version. They get that version's mode and attributes too, in the same
-    /// entry.
-    pub(in crate::engine) returning: BTreeSet<RelPath>,
 }
 
 /// The size of ids with their versions in a change, rounded up.
@@ -55,8 +52,7 @@ impl std::fmt::Debug for ApiWrite {
 impl ApiWrite {
     pub(in crate::engine) fn new(request: Request, op: Op) -> Self {
         let large = BTreeMap::new();
-        let returning = BTreeSet::new();
-        Self { reply: request.reply, op, sent: Sent::Never, large, returning }
+        Self { reply: request.reply, op, sent: Sent::Never, large }
     }
 
     /// An estimate of its size beyond the fixed allowance that each operation gets. It bounds both the queue of writes

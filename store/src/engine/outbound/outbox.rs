@@ -24,7 +24,6 @@ use std::sync::Arc;
 use pickbox_raft::api::Command;
 use pickbox_raft_core::ids::Serial;
 use pickbox_raft_core::log::{Payload, Proposal};
-use pickbox_types::level::Level;
 use pickbox_types::op::{Change, OPS_MAX, Op, Parent};
 use pickbox_types::zones::Zone;
 
@@ -32,7 +31,6 @@ use self::draft::Draft;
 use self::order::Drafted;
 use crate::agreed::payload;
 use crate::engine::clients::explain::PendingItem;
-use crate::engine::clients::pending_restores::RIGHTS_BYTES;
 use crate::engine::clock::TICK_MS;
 use crate::engine::cuts::CutEvent;
 use crate::engine::fatal::Fatal;
@@ -62,10 +60,12 @@ impl Engine {
         self.review_needed_files()?;
         self.compare_renamed()?;
         self.weigh_deletions()?;
-        // Until the start has replayed the log (`is_live`), rows would be compared with an outdated agreed picture, and
-        // a proposal of the former run may still be committed.
-        if !self.is_live() || self.outbound.in_flight.is_some() {
+        // Until the log has opened this run, a proposal of the former one may still be committed.
+        if !self.has_opened() || self.outbound.in_flight.is_some() {
             return Ok(());
+        }
+        if !self.is_live() {
+            return self.propose_raise();
         }
         // A cut can need many proposals. They take turns with all else, so that no program loses a lock because its
         // renewal had to wait.
@@ -79,6 +79,18 @@ impl Engine {
         self.propose_cut()
     }
 
+    /// Proposes a raise of the level, if one waits. Any other write waits until the node is live.
+    fn propose_raise(&mut self) -> Result<(), Fatal> {
+        if !self.knows_leader() {
+            return Ok(());
+        }
+        let Some(mut write) = self.outbound.api_writes.take_raise() else { return Ok(()) };
+        write.goes_out();
+        let mut draft = Draft::default();
+        draft.push(write.op(), Flight::Api(write), 0);
+        self.send(draft)
+    }
+
     /// Proposes the next part of a cut, if one is ready. It gets a proposal to itself.
     fn propose_cut(&mut self) -> Result<(), Fatal> {
         let Some(entry) = self.draft_cut()? else { return Ok(()) };
@@ -88,12 +100,8 @@ impl Engine {
         for op in entry.ops {
             draft.push(op, Flight::Forgotten, 0);
         }
-        // A cut bears the time of its pause, so that a restore to a time has no later writes. Below that level the log
-        // treats it like any entry, and an earlier time could turn the clock of the recorded past back.
-        let wall_ms = match entry.wall_ms {
-            Some(paused_ms) if self.index.level() >= Level::DEFAULTS => paused_ms,
-            _ => self.wall_now_ms(),
-        };
+        // A cut bears the time of its pause, so that a restore to a time has no later writes.
+        let wall_ms = entry.wall_ms.unwrap_or_else(|| self.wall_now_ms());
         self.send_at(draft, wall_ms)
     }
 
@@ -120,10 +128,8 @@ impl Engine {
             return Ok(());
         }
         let mut draft = Draft::default();
-        // The founder of a cluster keeps its files back until the log has its level, since changes are recorded only
-        // from a certain level on, and that record should begin with an empty folder. Neither that nor a halt stops the
-        // rest: a paused node still renews locks.
-        if self.may(Activity::Propose) && !self.awaits_first_level() {
+        // A halt does not stop the rest: a paused node still renews locks.
+        if self.may(Activity::Propose) {
             self.draft_folder_changes(&mut draft)?;
         }
         if draft.has_room(0) {
@@ -132,7 +138,7 @@ impl Engine {
                 draft.push(op, Flight::Forgotten, 0);
             }
         }
-        self.draft_api_writes(&mut draft)?;
+        self.draft_api_writes(&mut draft);
         if draft.has_room(0)
             && let Some(before_wall_ms) = self.cluster.retention.before_ms.take()
         {
@@ -452,11 +458,11 @@ impl Engine {
     }
 
     /// Adds the waiting writes of clients in their order, as far as they can share one entry.
-    fn draft_api_writes(&mut self, draft: &mut Draft) -> Result<(), Fatal> {
+    fn draft_api_writes(&mut self, draft: &mut Draft) {
         if !self.knows_leader() {
             // No proposal can succeed now. As long as a write was never proposed, its client can be told for certain
             // that it had no effect.
-            return Ok(());
+            return;
         }
         let mut written = WriteSet::default();
         let mut later = Vec::new();
@@ -470,14 +476,9 @@ impl Engine {
             let bytes = write.bytes();
             // The position of the entry becomes the token of a lock, and no two holders may get the same token.
             let is_second_lock = write.takes_lock() && draft.gives_lock;
-            // A restore sets the former permissions in the same entry, so that no node shows its bytes with others.
-            let rights = self.rights_of(&write)?;
             // Clients name a version by its entry, so `written` lets an entry change each path only once. With two
             // versions of one name, a client that has read the first could overwrite the second unnoticed.
-            if !draft.has_room(bytes + rights.len() * RIGHTS_BYTES)
-                || is_second_lock
-                || !written.take(&write.paths())
-            {
+            if !draft.has_room(bytes) || is_second_lock || !written.take(&write.paths()) {
                 later.push(write);
                 break;
             }
@@ -488,14 +489,10 @@ impl Engine {
             write.goes_out();
             let op = write.op();
             draft.push(op, Flight::Api(write), bytes);
-            for op in rights {
-                draft.push(op, Flight::Forgotten, RIGHTS_BYTES);
-            }
         }
         for write in later.into_iter().rev() {
             self.outbound.api_writes.push_front(write);
         }
-        Ok(())
     }
 
     /// Notes the proposal in flight in the journal, for the case that this run ends before its outcome is known. The

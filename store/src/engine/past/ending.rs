@@ -6,7 +6,6 @@
 //! and the node fetches what it has removed.
 
 use pickbox_raft_core::ids::Index;
-use pickbox_types::level::Level;
 use pickbox_types::op::{Change, Op, Outcome};
 use pickbox_types::requests::{Answer, Request};
 use pickbox_types::snapshots::{NamedSnapshot, SnapshotChange, SnapshotName};
@@ -76,10 +75,6 @@ impl Engine {
     }
 
     fn announce_deletion(&mut self, name: &SnapshotName) -> Result<(), Fatal> {
-        // Below this level some members may run a version that cannot read the message.
-        if self.index.level() < Level::UNTRACK {
-            return Ok(());
-        }
         // No response comes, so the request needs no number (0). It is sent once: a full node that misses it keeps the
         // contents until it has space for the entry, or the deletion is asked for there.
         let before = self.index.position().index;

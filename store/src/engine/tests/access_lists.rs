@@ -5,14 +5,11 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use pickbox_fs::{Folder, ServiceHealth};
 use pickbox_types::access_list::{AccessList, Lists};
-use pickbox_types::level::Level;
 use pickbox_types::name::Name;
-use pickbox_types::requests::Answer;
 use rustix::fs::{XattrFlags, removexattr, setxattr};
 
 use super::fleet::{Fleet, rel, share};
 use crate::engine::disk::access_list_scan::{AccessListScan, ScanReason};
-use crate::engine::lifecycle::engine_tables::set_meta_of;
 use crate::engine::sightings::attribute_review::AttributeReview;
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::placed::LocalId;
@@ -67,13 +64,6 @@ fn fleet() -> Option<Fleet> {
 }
 
 impl Fleet {
-    pub(super) fn begin_lists(&mut self) {
-        for at in 0..self.hosts.len() {
-            self.put(at, Level::LISTS);
-        }
-        assert!(matches!(self.raise(0), Answer::Committed(_)));
-    }
-
     pub(super) fn set_list(&mut self, at: usize, path: &str, which: &str, list: &[u8]) {
         setxattr(self.hosts[at].path(path), which, list, XattrFlags::empty()).unwrap();
         self.look(at);
@@ -112,7 +102,6 @@ fn chmod(fleet: &mut Fleet, at: usize, path: &str, mode: u32) {
 #[test]
 fn an_access_list_goes_along_by_names() {
     let Some(mut fleet) = fleet() else { return };
-    fleet.begin_lists();
     share(&mut fleet, 0, "f", "one");
     chmod(&mut fleet, 0, "f", 0o600);
     fleet.set_list(0, "f", ACCESS, &list(0o600, 4, (1000, 4)));
@@ -150,19 +139,10 @@ fn lone_mask(mode: u32, mask: u8) -> Vec<u8> {
     bytes
 }
 
-fn raise_to_rules(fleet: &mut Fleet) {
-    for at in 0..3 {
-        fleet.put(at, Level::RULES);
-    }
-    assert!(matches!(fleet.raise(0), Answer::Committed(_)));
-    fleet.converge();
-}
-
 /// P11, acl(5): the mask hides rights of the owning group, and a later `chmod` shows them again.
 #[test]
 fn a_list_arrives_entry_for_entry_whatever_the_mask() {
     let Some(mut fleet) = fleet() else { return };
-    raise_to_rules(&mut fleet);
     share(&mut fleet, 0, "f", "one");
     let forms: [fn(u32, u8) -> Vec<u8>; 2] = [|mode, mask| list(mode, mask, (0, 6)), lone_mask];
     for form in forms {
@@ -185,37 +165,46 @@ fn a_list_arrives_entry_for_entry_whatever_the_mask() {
     assert_eq!([0, 1, 2].map(|at| raw_list(&fleet, at, "f")), [None, None, None]);
 }
 
-/// Version 0.2.0 cannot read these lists, so they stay on their host until the level rises. No event tells of them then.
-#[test]
-fn masked_rights_from_before_their_level_follow_when_it_rises() {
-    let Some(mut fleet) = fleet() else { return };
-    fleet.begin_lists();
-    let (masked, lone) = (list(0o770, 5, (0, 7)), lone_mask(0o750, 7));
-    // Directories, because a restart reads recently changed files again anyway.
-    for (path, list) in [("masked", &masked), ("lone", &lone)] {
-        fs::create_dir(fleet.hosts[0].path(path)).unwrap();
-        fleet.set_list(0, path, ACCESS, list);
+/// Gives a directory of the first host a list that its row lacks, as an early release left it, and restarts that host.
+/// `done` is what that release has stored about its scan for lists.
+fn upgrade_with_list(fleet: &mut Fleet, list: &[u8], done: Option<&[u8]>) {
+    setxattr(fleet.hosts[0].path("d"), ACCESS, list, XattrFlags::empty()).unwrap();
+    let engine = fleet.hosts[0].engine();
+    let id = engine.resolve_local(&rel("d")).unwrap().unwrap();
+    let mut row = engine.row(id).unwrap().unwrap();
+    row.seen.as_mut().unwrap().stat = engine.disk.folder.root().stat(&row.name).unwrap();
+    engine.set_row(id, Some(&row)).unwrap();
+    match done {
+        Some(done) => engine.set_meta("lists", done).unwrap(),
+        None => engine.drop_meta("lists").unwrap(),
     }
-    fleet.assert_nothing_to_say();
-    let elsewhere = |fleet: &Fleet| ["masked", "lone"].map(|path| raw_list(fleet, 1, path));
-    assert_eq!(elsewhere(&fleet), [Some(list(0o750, 5, (0, 7))), None]);
-    raise_to_rules(&mut fleet);
-    assert_eq!(elsewhere(&fleet), [Some(masked), Some(lone)]);
-    fleet.assert_nothing_to_say();
     fleet.stop(0);
     fleet.start(0);
-    assert_eq!(fleet.hosts[0].engine().disk.lists_read, AccessListScan::Done);
-    // As after a stop between the rise and the end of the scan.
-    set_meta_of(&fleet.hosts[0].engine().index, "lists", &[1]).unwrap();
-    let scan = AccessListScan::load(&fleet.hosts[0].engine().index).unwrap();
-    assert_eq!(scan, AccessListScan::Due(ScanReason::Masks));
+    // As if the list were old: a walk reads recently changed attributes anyway.
+    fleet.hosts[0].engine().sightings.review = AttributeReview::default();
+    fleet.converge();
+}
+
+/// No event tells of them.
+#[test]
+fn lists_that_an_early_release_left_out_are_sent_after_the_upgrade() {
+    for (list, done) in
+        [(list(0o750, 5, (0, 5)), None), (lone_mask(0o750, 7), Some([1].as_slice()))]
+    {
+        let Some(mut fleet) = fleet() else { return };
+        // A directory, because a restart reads recently changed files again anyway.
+        fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+        chmod(&mut fleet, 0, "d", 0o750);
+        upgrade_with_list(&mut fleet, &list, done);
+        assert_eq!(raw_list(&fleet, 1, "d"), Some(list));
+        fleet.assert_nothing_to_say();
+    }
 }
 
 /// What is made in a directory begins with the list that this has for it, on every host.
 #[test]
 fn a_list_for_what_is_made_in_a_directory_goes_along() {
     let Some(mut fleet) = fleet() else { return };
-    fleet.begin_lists();
     fs::create_dir(fleet.hosts[0].path("d")).unwrap();
     fleet.set_list(0, "d", DEFAULT, &list(0o70, 7, (1000, 7)));
     let of = |id| AccessList { mode: 0o070, mask: Some(7), users: vec![(id, 7)], groups: vec![] };
@@ -229,26 +218,10 @@ fn a_list_for_what_is_made_in_a_directory_goes_along() {
     assert!((0..3).all(|at| default(&fleet, at).is_none()));
 }
 
-/// As long as a member may be put back to the former version, lists are each host's own; then all are told of what there
-/// is, though no event does so.
-#[test]
-fn lists_from_before_the_level_are_taken_up_when_it_rises() {
-    let Some(mut fleet) = fleet() else { return };
-    share(&mut fleet, 0, "f", "one");
-    chmod(&mut fleet, 0, "f", 0o600);
-    fleet.set_list(0, "f", ACCESS, &list(0o600, 4, (1000, 4)));
-    assert_eq!(fleet.rights(1, "f"), (vec![], 0o600));
-    fleet.begin_lists();
-    fleet.converge();
-    assert_eq!(fleet.rights(1, "f"), (vec![(2000, 4)], 0o640));
-    fleet.assert_nothing_to_say();
-}
-
 /// P11. What is attached is read a moment after the bytes: a list that was set in between is not for them.
 #[test]
 fn a_list_that_came_after_the_look_gives_no_right_to_what_was_looked_at() {
     let Some(mut fleet) = fleet() else { return };
-    fleet.begin_lists();
     share(&mut fleet, 0, "f", "secret");
     let name = Name::new("f").unwrap();
     let folder = Folder::open(&fleet.hosts[0].path("")).unwrap();
@@ -273,7 +246,6 @@ fn a_list_that_came_after_the_look_gives_no_right_to_what_was_looked_at() {
 #[test]
 fn a_list_that_the_scan_meets_gives_no_right_to_what_was_there_before() {
     let Some(mut fleet) = fleet() else { return };
-    fleet.begin_lists();
     share(&mut fleet, 0, "f", "secret");
     chmod(&mut fleet, 0, "f", 0o600);
     fleet.hosts[0].engine().disk.lists_read = AccessListScan::Due(ScanReason::FirstRead);
@@ -303,7 +275,6 @@ fn a_list_that_the_scan_meets_gives_no_right_to_what_was_there_before() {
 #[test]
 fn the_scan_for_lists_ends_at_the_rows_that_were_there() {
     let Some(mut fleet) = fleet() else { return };
-    fleet.begin_lists();
     fleet.hosts[0].engine().disk.lists_read = AccessListScan::Due(ScanReason::FirstRead);
     for number in 0..4 {
         share(&mut fleet, 0, &format!("f{number}"), "text");
@@ -317,7 +288,6 @@ fn the_scan_for_lists_ends_at_the_rows_that_were_there() {
 #[test]
 fn whom_a_host_does_not_know_keeps_his_entry() {
     let Some(mut fleet) = fleet() else { return };
-    fleet.begin_lists();
     share(&mut fleet, 1, "f", "one");
     // On the second host alice is 2000 and bob 1000; the first does not know bob, the third not alice.
     let both = [list(0o644, 4, (1000, 0)), vec![2, 0, 4, 0, 0xd0, 7, 0, 0]].concat();
@@ -351,7 +321,6 @@ fn whom_a_host_does_not_know_keeps_his_entry() {
 fn an_access_list_waits_for_the_name_service() {
     for down in [0, 1] {
         let Some(mut fleet) = fleet() else { return };
-        fleet.begin_lists();
         share(&mut fleet, 0, "f", "one");
         chmod(&mut fleet, 0, "f", 0o600);
         let service = fleet.name_service(down, ServiceHealth::Failing);
@@ -389,7 +358,6 @@ fn alarms(fleet: &mut Fleet, at: usize) -> String {
 #[test]
 fn a_list_that_is_too_long_makes_the_file_private_elsewhere_and_stays() {
     let Some(mut fleet) = fleet() else { return };
-    fleet.begin_lists();
     share(&mut fleet, 0, "f", "one");
     let long = long_list(&mut fleet, 0o644);
     fleet.set_list(0, "f", ACCESS, &long);
@@ -419,7 +387,6 @@ fn a_list_that_is_too_long_makes_the_file_private_elsewhere_and_stays() {
 #[test]
 fn a_default_list_that_is_too_long_makes_the_directory_private_elsewhere_and_stays() {
     let Some(mut fleet) = fleet() else { return };
-    fleet.begin_lists();
     fs::create_dir(fleet.hosts[0].path("d")).unwrap();
     chmod(&mut fleet, 0, "d", 0o755);
     let long = long_list(&mut fleet, 0o755);
@@ -437,26 +404,11 @@ fn a_default_list_that_is_too_long_makes_the_directory_private_elsewhere_and_sta
 #[test]
 fn a_long_list_from_version_0_2_0_is_found_once_after_the_upgrade() {
     let Some(mut fleet) = fleet() else { return };
-    fleet.begin_lists();
     // A directory, because a restart reads recently changed files again anyway.
     fs::create_dir(fleet.hosts[0].path("d")).unwrap();
     chmod(&mut fleet, 0, "d", 0o755);
     let long = long_list(&mut fleet, 0o755);
-    setxattr(fleet.hosts[0].path("d"), ACCESS, &long, XattrFlags::empty()).unwrap();
-    let engine = fleet.hosts[0].engine();
-    let id = engine.resolve_local(&rel("d")).unwrap().unwrap();
-    let mut row = engine.row(id).unwrap().unwrap();
-    row.seen.as_mut().unwrap().stat = engine.disk.folder.root().stat(&row.name).unwrap();
-    engine.set_row(id, Some(&row)).unwrap();
-    set_meta_of(&engine.index, "lists", &[]).unwrap();
-    fleet.settle();
-    assert_eq!(fleet.rights(1, "d"), (vec![], 0o755));
-
-    fleet.stop(0);
-    fleet.start(0);
-    // As if the list were old: a walk reads recently changed attributes anyway.
-    fleet.hosts[0].engine().sightings.review = AttributeReview::default();
-    fleet.settle();
+    upgrade_with_list(&mut fleet, &long, Some(&[]));
     assert_eq!((fleet.rights(0, "d").0.len(), fleet.rights(1, "d")), (131, (vec![], 0o700)));
     assert!(alarms(&mut fleet, 0).starts_with("d: its ACL is too long"));
     fleet.stop(0);
@@ -482,7 +434,6 @@ fn a_list_is_removed_during_the_scan_for_long_lists() {
 /// Three hosts with a file `f` that only its owner and alice may read.
 fn shared_with_alice() -> Option<Fleet> {
     let mut fleet = fleet()?;
-    fleet.begin_lists();
     share(&mut fleet, 0, "f", "one");
     fleet.set_list(0, "f", ACCESS, &list(0o600, 4, (1000, 4)));
     fleet.let_the_clock_tick(0);

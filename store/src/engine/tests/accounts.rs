@@ -11,7 +11,6 @@ use super::access_lists::{ACCESS, DEFAULT, list};
 use super::fleet::{Fleet, rel, share};
 use super::owners::fleet;
 use super::path_barriers::is_placed;
-use crate::agreed::level::NEWEST;
 
 const ROOT: (&str, u32) = ("root", 0);
 /// Alice has the number 1000 on the first host.
@@ -22,8 +21,6 @@ const PATHS: [&str; 4] = ["d", "d/f", "d/g", "d/link"];
 /// Two hosts with files of alice. The second has these accounts.
 fn with_files(accounts: &[(&str, u32)]) -> Option<(Fleet, FakeNameService)> {
     let mut fleet = fleet(&[Keep, Keep])?;
-    (0..2).for_each(|at| fleet.put(at, NEWEST));
-    fleet.raise(0);
     let service = fleet.name_service(1, ServiceHealth::Up);
     service.set_accounts(accounts);
     let host = &fleet.hosts[0];

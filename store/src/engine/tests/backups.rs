@@ -5,22 +5,11 @@ use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, SystemTime};
 
-use pickbox_types::level::Level;
 use pickbox_types::requests::{Answer, Query};
 
 use super::fleet::{Fleet, rel, share};
 
 impl Fleet {
-    /// Three hosts at the level that knows notes.
-    pub(super) fn with_notes() -> Self {
-        let mut fleet = Self::of(3, Level::RULES);
-        if fleet.hosts[0].engine().index.level() < Level::RULES {
-            fleet.raise(0);
-        }
-        assert_eq!(fleet.hosts[0].engine().index.level(), Level::RULES);
-        fleet
-    }
-
     /// Runs `work` on the first two hosts while they do not hear of each other. The changes of `first` come first in
     /// the log.
     pub(super) fn apart(&mut self, first: usize, way: Apart, work: impl Fn(&mut Self, usize)) {
@@ -74,7 +63,7 @@ fn rename_and_edit(
     new: Option<&str>,
     times: usize,
 ) -> Fleet {
-    let mut fleet = Fleet::with_notes();
+    let mut fleet = Fleet::new(3);
     share(&mut fleet, 0, "f", &"old".repeat(times));
     fleet.apart(first, way, |fleet, at| {
         let host = &fleet.hosts[at];
@@ -148,7 +137,7 @@ fn an_edit_at_the_new_path_ends_the_claim_to_the_old_one() {
 
 /// A site with two files, and its next release.
 fn two_sites() -> Fleet {
-    let mut fleet = Fleet::with_notes();
+    let mut fleet = Fleet::new(3);
     for site in ["site", "new"] {
         fs::create_dir_all(fleet.hosts[0].path(&format!("{site}/etc"))).unwrap();
         for file in ["index", "etc/f"] {
@@ -212,7 +201,7 @@ fn edits_before_and_after_the_replacement_of_a_directory_are_no_conflicts() {
 /// The program writes only after its host has followed the rename, and the daemon was restarted.
 #[test]
 fn what_is_written_to_a_file_that_was_open_at_its_rename_is_in_conflict_with_its_successor() {
-    let mut fleet = Fleet::with_notes();
+    let mut fleet = Fleet::new(3);
     share(&mut fleet, 0, "f", "old");
     let mut open = File::options().append(true).open(fleet.hosts[1].path("f")).unwrap();
     rename(&mut fleet, "f", "f.2024");
@@ -230,7 +219,7 @@ fn what_is_written_to_a_file_that_was_open_at_its_rename_is_in_conflict_with_its
 
 #[test]
 fn a_late_edit_of_a_large_file_is_listed_also_after_a_restart() {
-    let (mut fleet, edit) = (Fleet::with_notes(), "edit".repeat(20_000));
+    let (mut fleet, edit) = (Fleet::new(3), "edit".repeat(20_000));
     share(&mut fleet, 0, "f", &"old".repeat(20_000));
     fleet.hosts[1].write("f", &edit);
     fleet.hosts[0].write("f", "new");
@@ -246,7 +235,7 @@ fn a_late_edit_of_a_large_file_is_listed_also_after_a_restart() {
 
 /// Host 1 changes a large file unnoticed, just before a new version of host 0 replaces it.
 fn replace_after(old: &str, change: impl Fn(&Fleet)) -> Fleet {
-    let mut fleet = Fleet::with_notes();
+    let mut fleet = Fleet::new(3);
     share(&mut fleet, 0, "f", old);
     change(&fleet);
     share(&mut fleet, 0, "f", "new");
@@ -273,7 +262,7 @@ fn a_late_edit_of_a_large_file_is_a_listed_conflict() {
 
 #[test]
 fn every_node_says_when_several_hosts_keep_appending_to_one_file() {
-    let mut fleet = Fleet::with_notes();
+    let mut fleet = Fleet::new(3);
     share(&mut fleet, 0, "app.log", "");
     for round in 0..3 {
         assert_eq!(fleet.hosts[2].engine().store_status().unwrap().notices, [""; 0]);

@@ -226,7 +226,7 @@ fn a_loser_below_git_is_listed_without_a_copy() {
     let line = &page.conflicts[0];
     assert_eq!((line.path.clone(), line.copy.clone()), (rel(".git/HEAD"), None));
     assert_eq!((line.loser.author.as_str(), size_of(&line.loser.body)), ("node2", 5));
-    let lost = Query::Cat { path: line.path.clone(), index: line.loser.index, offset: 0 };
+    let lost = Query::Version { path: line.path.clone(), index: line.loser.index, offset: 0 };
     let Answer::Piece(piece) = fleet.ask(1, lost) else { panic!() };
     assert_eq!(piece.data, b"right");
     assert_eq!(fleet.resolve(0, ".git/HEAD", Take::Ours), Answer::NotFound);
@@ -293,7 +293,7 @@ fn a_long_list_comes_in_pages() {
 /// Node 3 has placed the copy of node 2 when it learns that its own tree is the same copy.
 #[test]
 fn two_trees_that_lose_to_one_file_become_one_copy() {
-    let mut fleet = Fleet::of(3, crate::agreed::level::NEWEST);
+    let mut fleet = Fleet::new(3);
     // While this is in flight, the whole tree of node 3 gathers for one proposal.
     fleet.hosts[2].write("first", "text");
     fleet.look(2);

@@ -3,17 +3,14 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
-use pickbox_raft_core::log::Content;
-use pickbox_types::level::Level;
 use pickbox_types::requests::{Answer, Query};
 use pickbox_types::sqlite::example_database;
-use pickbox_types::sqlite::wal::example_wal;
 use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 
 use super::fleet::{Fleet, rel};
 use super::needed_files::report;
 use super::writers::app;
-use crate::contents::{ContentCommand, OfferRequest, Reading};
+use crate::contents::{ContentCommand, Reading};
 
 /// How the first host has had its databases read so far.
 fn readings(fleet: &Fleet) -> Vec<Reading> {
@@ -85,49 +82,9 @@ fn a_commit_is_copied_although_the_look_at_its_log_fails() {
     }
 }
 
-/// Only the host that wrote a log saves its commits, unless that host is no member any more.
-#[test]
-fn a_replicated_log_is_removed_only_while_its_author_is_a_member() {
-    for has_left in [false, true] {
-        let (mut fleet, wal) = (Fleet::new(3), example_wal(1, &[(2, 7, 2)]));
-        assert!(fleet.hosts[0].engine().index.level() < Level::RULES);
-        fs::write(fleet.hosts[0].path("db"), example_database(&[1, 2])).unwrap();
-        fs::write(fleet.hosts[0].path("db-wal"), &wal).unwrap();
-        fleet.converge();
-        assert_eq!(fs::read(fleet.hosts[1].path("db-wal")).unwrap(), wal);
-        if has_left {
-            let mut members = fleet.hosts[1].engine().index.members().clone();
-            members.members.remove(0);
-            fleet.stop(0);
-            fleet.append(Content::Members(members));
-            fleet.settle();
-        }
-        fleet.has_slow_offers = true;
-        for at in usize::from(has_left)..3 {
-            fleet.put(at, Level::RULES);
-        }
-        fleet.raise(1);
-        fleet.converge();
-        assert_eq!(fs::read(fleet.hosts[1].path("db-wal")).ok(), has_left.then_some(wal));
-        let copies = |host| {
-            fleet.told.iter().any(|(at, told)| {
-                *at == host
-                    && matches!(
-                        told,
-                        ContentCommand::Offer(OfferRequest {
-                            reading: Reading::Database { .. },
-                            ..
-                        })
-                    )
-            })
-        };
-        assert!(copies(usize::from(has_left)), "the commits are saved; has_left: {has_left}");
-    }
-}
-
 #[test]
 fn diverted_commits_are_reported_beside_an_older_conflict() {
-    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     fleet.converge();
     for at in 0..2 {
         fleet.hosts[at].write("other", &at.to_string());
@@ -148,27 +105,4 @@ fn diverted_commits_are_reported_beside_an_older_conflict() {
     let status = fleet.hosts[1].engine().store_status().unwrap();
     let is_reported = status.alarms.iter().any(|alarm| alarm.text.contains("lost a conflict"));
     assert!(is_reported, "{:?} {:?}", status.alarms, status.waiting);
-}
-
-#[test]
-fn a_replicated_log_that_cannot_be_removed_at_first_is_removed_later() {
-    let mut fleet = Fleet::new(3);
-    fs::write(fleet.hosts[0].path("db"), example_database(&[1, 2])).unwrap();
-    fs::write(fleet.hosts[0].path("db-wal"), example_wal(1, &[(2, 7, 2)])).unwrap();
-    fleet.converge();
-    fleet.has_slow_offers = true;
-    (0..3).for_each(|at| fleet.put(at, Level::RULES));
-    let (top, own) = (fleet.hosts[1].path(""), capabilities(None).unwrap());
-    let mode = top.metadata().unwrap().permissions();
-    fs::set_permissions(&top, Permissions::from_mode(0o500)).unwrap();
-    // Capabilities belong to the thread. Without them, permissions bind root too.
-    set_capabilities(None, CapabilitySets { effective: CapabilitySet::empty(), ..own }).unwrap();
-    fleet.raise(1);
-    fleet.converge();
-    set_capabilities(None, own).unwrap();
-    fs::set_permissions(&top, mode).unwrap();
-    fleet.pass(1, 60_000);
-    fleet.converge();
-    assert!(!fleet.hosts[1].path("db-wal").exists());
-    assert_eq!(fleet.hosts[1].engine().store_status().unwrap().blocked, 0);
 }

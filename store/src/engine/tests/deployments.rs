@@ -5,19 +5,11 @@ mod order;
 mod swaps;
 mod times;
 
-use pickbox_types::level::Level;
 use pickbox_types::pattern::Pattern;
 use pickbox_types::requests::{Answer, Query};
 use pickbox_types::rules::RuleChange;
 
 use super::fleet::Fleet;
-
-fn fleet() -> Fleet {
-    let mut fleet = Fleet::of(3, Level::RULES);
-    fleet.settle();
-    assert_eq!(fleet.hosts[2].engine().index.level(), Level::RULES);
-    fleet
-}
 
 fn set_rule(fleet: &mut Fleet, pattern: &str, assignment: &str) {
     let change =

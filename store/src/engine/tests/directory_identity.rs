@@ -3,7 +3,6 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
-use pickbox_types::level::Level;
 use pickbox_types::requests::{Answer, Query};
 
 use super::fleet::{Fleet, rel, share};
@@ -30,7 +29,6 @@ fn what_stands_in_a_directory_that_another_one_stands_for_is_compared_anew() {
         while fleet.deliver(0) {}
     }
     while fleet.deliver(1) {}
-    assert_eq!(fleet.hosts[1].read("old/file"), "a file", "the other name is taken");
     fleet.settle();
     fleet.assert_same();
     assert_eq!(fleet.hosts[1].read("new/file"), "a file", "as it was renamed");
@@ -54,7 +52,7 @@ fn what_a_user_moved_into_a_directory_that_another_one_stands_for_stays() {
     fleet.settle();
     fleet.assert_same();
     let paths: Vec<_> = fleet.hosts[0].tree().into_keys().collect();
-    assert_eq!(paths, ["new", "old", "old/one", "old/two"]);
+    assert_eq!(paths, ["new", "new/one", "new/two"]);
 }
 
 /// A deployment while a node is down: another directory has the name, and a mode of its own. What stood there had the
@@ -112,8 +110,7 @@ fn a_directory_that_is_seen_in_its_former_subdirectory_first_forms_no_cycle() {
 
 #[test]
 fn a_past_version_is_read_by_the_path_that_it_had_before_an_exchange_of_directories() {
-    let mut fleet = Fleet::of(1, Level::RULES);
-    fleet.raise(0);
+    let mut fleet = Fleet::new(1);
     for name in ["a", "b"] {
         mkdir(&mut fleet, 0, name);
         share(&mut fleet, 0, &format!("{name}/f"), name);

@@ -319,8 +319,7 @@ fn refused_ring(looks: [&str; 2]) {
 /// P12: the merge waited for the edited file, that for its move, and the move for the merge.
 #[test]
 fn a_renamed_directory_and_a_new_one_with_an_edited_file_become_one() {
-    let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
-    fleet.raise(0);
+    let mut fleet = Fleet::new(2);
     fs::create_dir(fleet.hosts[0].path("2025")).unwrap();
     share(&mut fleet, 0, "2025/report", "report");
     share(&mut fleet, 0, "notes", "notes");
@@ -344,8 +343,7 @@ fn a_renamed_directory_and_a_new_one_with_an_edited_file_become_one() {
 /// An ignored directory gets no row, so a merge must not wait for one.
 #[test]
 fn a_renamed_directory_with_an_ignored_one_is_not_merged_with_a_new_one_that_has_that_name() {
-    let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
-    fleet.raise(0);
+    let mut fleet = Fleet::new(2);
     fs::create_dir(fleet.hosts[0].path("2025")).unwrap();
     share(&mut fleet, 0, "2025/report", "report");
     share(&mut fleet, 0, ".pickboxignore", "/2025/cache/\n");

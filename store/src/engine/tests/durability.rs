@@ -924,7 +924,8 @@ fn a_conflict_copy_is_told_by_its_word() {
     // Below .git the loser has no path of its own: it is read at the entry that lost.
     let lines = versions(&mut fleet, 0, ".git/f");
     let lost = lines.iter().find(|line| line.made == ChangeKind::Conflict).unwrap().clone();
-    assert_eq!(cat(&mut fleet, 0, &lost, 0).data, b"by host 1");
+    let query = Query::Version { path: lost.path, index: lost.index, offset: 0 };
+    assert!(matches!(fleet.ask(0, query), Answer::Piece(piece) if piece.data == b"by host 1"));
 }
 
 /// A founder writes before the log has named its members.

@@ -6,7 +6,6 @@ use std::os::unix::fs::PermissionsExt;
 use pickbox_raft_core::ids::Index;
 use pickbox_types::cuts::CutMode;
 use pickbox_types::files::{FileQuery, Transaction};
-use pickbox_types::level::Level;
 use pickbox_types::pattern::Pattern;
 use pickbox_types::requests::Query;
 use pickbox_types::rules::RuleChange;
@@ -19,7 +18,7 @@ use crate::engine::cuts::CutEffect;
 
 /// Two hosts. The first one runs a service in `app` with this token, and its large files stay on offer.
 fn service() -> (Fleet, Index) {
-    let mut fleet = Fleet::of(2, Level::SERVICES);
+    let mut fleet = Fleet::new(2);
     fleet.converge();
     fs::create_dir(fleet.hosts[0].path("app")).unwrap();
     share(&mut fleet, 0, "app/old", "first");

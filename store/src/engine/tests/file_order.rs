@@ -404,12 +404,11 @@ fn a_link_that_was_turned_while_the_daemon_was_down_is_turned_first() {
 /// The removal of `gone` waits for the rename, and has its entries looked at again at every tick.
 #[test]
 fn a_directory_that_is_renamed_into_a_deleted_one_waits_only_a_moment_for_a_swap() {
-    let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
+    let mut fleet = Fleet::new(2);
     for directory in ["old", "gone"] {
         fs::create_dir(fleet.hosts[0].path(directory)).unwrap();
     }
     share(&mut fleet, 0, "old/f", "text");
-    fleet.raise(0);
     fs::remove_dir(fleet.hosts[1].path("gone")).unwrap();
     fleet.look(1);
     fleet.settle_others(0);
@@ -436,10 +435,9 @@ fn a_directory_that_is_renamed_into_a_deleted_one_waits_only_a_moment_for_a_swap
 /// The rename waits for the large file, that file for the new rules, and the rules for the rename.
 #[test]
 fn an_ignore_file_does_not_wait_for_a_large_file_that_waits_for_it() {
-    let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
+    let mut fleet = Fleet::new(2);
     fs::create_dir(fleet.hosts[0].path("site")).unwrap();
     share(&mut fleet, 0, "site/page", "text");
-    fleet.raise(0);
     fleet.has_slow_offers = true;
     fs::rename(fleet.hosts[0].path("site"), fleet.hosts[0].path("former")).unwrap();
     fs::create_dir_all(fleet.hosts[0].path("site/cache")).unwrap();
@@ -460,10 +458,9 @@ fn an_ignore_file_does_not_wait_for_a_large_file_that_waits_for_it() {
 /// The rules need their directory, and that needs the name of the one that they match.
 #[test]
 fn a_directory_moves_into_a_successor_whose_rules_match_it() {
-    let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
+    let mut fleet = Fleet::new(2);
     fs::create_dir(fleet.hosts[0].path("site")).unwrap();
     share(&mut fleet, 0, "site/page", "former");
-    fleet.raise(0);
     fs::rename(fleet.hosts[0].path("site"), fleet.hosts[0].path("old")).unwrap();
     fs::create_dir(fleet.hosts[0].path("site")).unwrap();
     fs::rename(fleet.hosts[0].path("old"), fleet.hosts[0].path("site/old")).unwrap();

@@ -39,6 +39,9 @@ use crate::engine::{
 };
 use crate::syncer::SyncDone;
 
+/// The level of a new cluster. Tests know a further one, which no release has.
+pub(super) const LEVEL: Level = Level::SAFETY;
+
 pub(super) struct Host {
     pub(super) id: NodeId,
     home: TempDir,
@@ -203,15 +206,24 @@ fn walk(dir: &Path, prefix: &str, found: &mut BTreeMap<String, String>) {
 impl Fleet {
     /// One host, and a log that has not named any member.
     pub(super) fn unnamed() -> Self {
-        Self::start_with(1, None, Level::FIRST)
+        Self::start_with(1, None, LEVEL)
     }
 
     pub(super) fn new(count: u64) -> Self {
-        Self::of(count, Level::FIRST)
+        Self::of(count, LEVEL)
     }
 
     /// Hosts whose programs know these rules from the start.
     pub(super) fn of(count: u64, newest: Level) -> Self {
+        Self::start_with(count, Some(Self::voters(count)), newest)
+    }
+
+    /// Hosts that have never run, and a log that names them.
+    pub(super) fn stopped(count: u64) -> Self {
+        Self::make(count, Some(Self::voters(count)), LEVEL)
+    }
+
+    fn voters(count: u64) -> Members {
         let members = (1..=count)
             .map(|id| Member {
                 id: NodeId::new(id),
@@ -222,10 +234,19 @@ impl Fleet {
             })
             .collect();
         let next_id = NodeId::new(count + 1);
-        Self::start_with(count, Some(Members { members, next_id, ..Members::default() }), newest)
+        Members { members, next_id, ..Members::default() }
     }
 
     fn start_with(count: u64, members: Option<Members>, newest: Level) -> Self {
+        let mut fleet = Self::make(count, members, newest);
+        for host in 0..fleet.hosts.len() {
+            fleet.start(host);
+        }
+        fleet.settle();
+        fleet
+    }
+
+    fn make(count: u64, members: Option<Members>, newest: Level) -> Self {
         let (hosts, log) = (Vec::new(), Vec::new());
         let mut fleet = Self {
             hosts,
@@ -266,10 +287,6 @@ impl Fleet {
                 newest,
             });
         }
-        for host in 0..fleet.hosts.len() {
-            fleet.start(host);
-        }
-        fleet.settle();
         fleet
     }
 
@@ -290,9 +307,6 @@ impl Fleet {
         host.runs += 1;
         let incarnation = Incarnation::new(host.id.get() * 1000 + host.runs);
         let state = StateDir::open(host.home.path().join("state")).unwrap();
-        if (at, host.runs) == (0, 1) {
-            crate::engine::mark_founding(&state, host.newest).unwrap();
-        }
         let (index, position) = open_index(&state).unwrap();
         host.next = usize::try_from(position.applied.index.get()).unwrap();
         let folder = Folder::open(&host.home.path().join("folder")).unwrap();

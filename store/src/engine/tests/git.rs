@@ -18,7 +18,7 @@ fn rewrite(fleet: &Fleet, at: usize, path: &str, bytes: impl AsRef<[u8]>) {
 }
 
 fn repository() -> Fleet {
-    let mut fleet = Fleet::with_notes();
+    let mut fleet = Fleet::new(3);
     fs::create_dir_all(fleet.hosts[0].path(".git/reftable")).unwrap();
     share(&mut fleet, 0, ".git/HEAD", "ref: refs/heads/main\n");
     fleet

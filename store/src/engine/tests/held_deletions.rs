@@ -5,15 +5,12 @@ use std::os::unix::fs::PermissionsExt;
 
 use pickbox_types::brake::{Brake, HistoryRoom};
 use pickbox_types::breaker::{HoldRule, WINDOW_MS};
-use pickbox_types::level::Level;
 use pickbox_types::observation::{Hint, Sighting};
 use pickbox_types::requests::{Answer, HeldFiles, HoldChoice, Query};
 use pickbox_types::series::{PAUSE_MS, WAIT_MS_MAX};
 
 use super::fleet::{Fleet, rel, share};
-use crate::engine::cluster::peer_requests::PeerResponse;
 use crate::engine::deletions::rejections::RESTORES_AWAITED_MS;
-use crate::engine::peer_message::PeerMessage;
 use crate::engine::pending::explanation::FlushRule;
 use crate::engine::ports::HoldLine;
 
@@ -752,39 +749,6 @@ fn approve_over_a_bad_link(alter: fn(&mut Vec<u8>)) -> Answer {
     answer.try_recv().unwrap()
 }
 
-/// The status of 0.2.0 ends before the field that announces the feature.
-#[test]
-fn a_decision_is_not_sent_to_an_older_node() {
-    let answer = approve_over_a_bad_link(|bytes| {
-        let Ok(PeerMessage::Tell { told: PeerResponse::NodeStatus(status, path_hash), .. }) =
-            PeerMessage::read(bytes)
-        else {
-            panic!("no status")
-        };
-        let later = (
-            status.accepts_decisions,
-            status.overwrites,
-            status.forgetting,
-            status.history,
-            status.hooks,
-            status.mirrors,
-            status.transfers,
-            status.typed_alarms,
-            status.mirror_contacts,
-            status.mirror_sign_offs,
-            status.unreleased,
-            status.services,
-            status.missing_hooks,
-            path_hash,
-        );
-        bytes.truncate(bytes.len() - postcard::to_vec(&later).unwrap().len());
-    });
-    assert!(
-        matches!(&answer, Answer::Blocked(why) if why.contains("Run this command on node2")),
-        "{answer:?}"
-    );
-}
-
 #[test]
 fn a_decision_without_an_answer_has_an_unknown_outcome() {
     let answer = approve_over_a_bad_link(|_| ());
@@ -932,7 +896,6 @@ fn a_flush_waits_for_a_restore_that_outlasts_the_answer_to_the_rejection() {
 #[test]
 fn any_node_lists_all_files_of_a_hold() {
     let mut fleet = fleet();
-    fleet.put(1, crate::agreed::level::NEWEST);
     remove_all(&mut fleet);
     for at in [0, 1] {
         let answer = fleet.ask(at, Query::HeldFiles { hold: "node2-1".to_owned(), skip: 5 });
@@ -975,7 +938,7 @@ fn a_symlink_that_is_deleted_alone_waits_for_a_successor() {
 /// The histories are as full as before, so further overwrites would push old versions out.
 #[test]
 fn approving_deletions_does_not_let_the_overwrites_of_another_hold_go_on() {
-    let mut fleet = Fleet::of(2, Level::RULES);
+    let mut fleet = Fleet::new(2);
     fleet.kill(1);
     fleet.hosts[1].hold_rule = RULE;
     fleet.start(1);

@@ -5,7 +5,6 @@ use std::os::unix::fs::MetadataExt;
 
 use pickbox_fs::Holes;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::level::Level;
 use pickbox_types::pattern::Pattern;
 use pickbox_types::requests::Query;
 use pickbox_types::rules::RuleChange;
@@ -16,7 +15,7 @@ use crate::engine::inbound::staged::whole_name;
 /// Source: after `service restore`, a full disk tore the pages of MariaDB, and it started on no host.
 #[test]
 fn a_file_of_a_service_has_room_for_its_pages_however_its_content_was_staged() {
-    let mut fleet = Fleet::of(2, Level::UPKEEP);
+    let mut fleet = Fleet::new(2);
     fleet.converge();
     fs::create_dir(fleet.hosts[0].path("app")).unwrap();
     share(&mut fleet, 0, "app/first", "first");

@@ -1,7 +1,6 @@
 //! The reports of hooks.
 
 use pickbox_types::hook_status::{HookState, HookStatus, REPORT_EVERY_MS};
-use pickbox_types::level::Level;
 use pickbox_types::requests::{Answer, Query, Scope};
 use rustix::fs::{XattrFlags, setxattr};
 
@@ -74,10 +73,6 @@ fn a_hook_is_missed_when_its_report_is_lost_but_not_after_its_removal() {
     for name in ["reload", "removed", "transient"] {
         report(&mut fleet, name);
     }
-    // They are older than the level that remembers them.
-    fleet.put(0, Level::SERVICES);
-    fleet.raise(0);
-    assert_eq!(fleet.hosts[0].engine().index.level(), Level::SERVICES);
     let rest = |fleet: &mut Fleet| {
         for _ in 0..3 {
             fleet.pass(0, 1_000);

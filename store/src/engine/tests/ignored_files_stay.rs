@@ -11,7 +11,6 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::os::unix::net::UnixListener;
 
-use pickbox_types::level::Level;
 use pickbox_types::observation::{Hint, Observation, Sighting};
 use pickbox_types::pattern::Pattern;
 use pickbox_types::requests::{Answer, Query};
@@ -40,15 +39,10 @@ enum Pace {
 
 const PACES: [Pace; 4] = [Pace::StepByStep, Pace::Killed, Pace::WriterStopped, Pace::ReaderStopped];
 
-/// At this level all ignored entries follow into a new directory, as with `follow=all`.
+/// All ignored entries follow into a new directory.
 fn pair() -> Fleet {
-    pair_at(Level::RULES)
-}
-
-fn pair_at(level: Level) -> Fleet {
-    let mut fleet = Fleet::of(2, level);
-    fleet.raise(0);
-    assert_eq!(fleet.hosts[1].engine().index.level(), level);
+    let mut fleet = Fleet::new(2);
+    set_rule(&mut fleet, "*", "follow=all");
     fleet
 }
 
@@ -405,7 +399,7 @@ fn a_dead_socket_blocks_nothing_and_a_bound_one_stays() {
 #[test]
 fn an_exchanged_file_is_closed_if_a_closed_directory_protected_it() {
     let modes = ["site", "next"].map(|closed| {
-        let mut fleet = site_on(pair_at(Level::UNTRACK), BY_NAME);
+        let mut fleet = site_on(Fleet::new(2), BY_NAME);
         run(&mut fleet, Pace::StepByStep, &["put next/config/shared"]);
         give_keys(&mut fleet, "next/config/key");
         let set_mode = |path, mode| fs::set_permissions(path, PermissionsExt::from_mode(mode));
@@ -428,7 +422,7 @@ fn an_exchanged_file_is_closed_if_a_closed_directory_protected_it() {
 /// The watcher reports the subdirectory last, as a walk may.
 #[test]
 fn a_subdirectory_is_judged_by_its_first_path_after_many_moves_of_its_parent() {
-    let mut fleet = site_on(pair_at(Level::UNTRACK), BY_PATH);
+    let mut fleet = site_on(Fleet::new(2), BY_PATH);
     let mut parent = "site".to_owned();
     for number in 0..12 {
         let host = &fleet.hosts[0];

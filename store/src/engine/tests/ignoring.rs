@@ -1,5 +1,7 @@
 //! `.pickboxignore`: what is ignored is asleep, on every host, and nothing of it is lost.
 
+use std::collections::BTreeSet;
+
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::{FileAnswer, Step};
 use pickbox_types::requests::{Answer, Query, Scope};
@@ -62,14 +64,13 @@ fn a_new_rule_stops_replication_and_deletes_nothing_anywhere() {
     assert_eq!(fleet.hosts[0].read("x.log"), "edited on 0");
     assert_eq!(fleet.hosts[1].read("x.log"), "one");
     assert!(!exists(&fleet, 2, "x.log"));
-    assert!(has_record(&mut fleet, "x.log"), "the log keeps what it has");
+    assert!(!has_record(&mut fleet, "x.log"), "it has left the tree");
     assert_quiet(&mut fleet);
 }
 
-/// As after a stop: edits go on their old base, what is missing was deleted, what was never here
-/// is not taken for a deletion.
+/// The hosts have no common version of them any more, so no edit and no deletion replaces another copy.
 #[test]
-fn a_rule_that_goes_is_like_a_start_after_a_stop() {
+fn files_whose_rule_goes_are_new_files() {
     let mut fleet = Fleet::new(3);
     for file in ["edited.log", "deleted.log", "same.log"] {
         share(&mut fleet, 0, file, "one");
@@ -79,13 +80,14 @@ fn a_rule_that_goes_is_like_a_start_after_a_stop() {
     std::fs::remove_file(fleet.hosts[2].path("deleted.log")).unwrap();
     fleet.hosts[1].write("new.log", "made while ignored");
     fleet.converge();
-    std::fs::remove_file(fleet.hosts[1].path(RULES)).unwrap();
+    fleet.hosts[1].write(RULES, "");
     fleet.converge();
     fleet.assert_same();
-    assert_eq!(fleet.hosts[2].read("edited.log"), "two");
+    let edited = fleet.hosts[2].tree().into_keys().filter(|name| name.starts_with("edited.log"));
+    let texts: BTreeSet<_> = edited.map(|name| fleet.hosts[2].read(&name)).collect();
+    assert_eq!(texts, ["one", "two"].map(String::from).into());
     assert_eq!(fleet.hosts[0].read("new.log"), "made while ignored");
-    assert!(!exists(&fleet, 0, "deleted.log"));
-    assert_eq!(fleet.hosts[2].tree().len(), 3);
+    assert_eq!(fleet.hosts[2].read("deleted.log"), "one");
 }
 
 #[test]
@@ -324,9 +326,9 @@ fn a_file_that_becomes_rules_by_a_rename_is_in_force() {
     assert_quiet(&mut fleet);
 }
 
-/// A move that was under way when its target became ignored takes nothing from the others.
+/// A move that was under way when its target became ignored leaves the file on its host.
 #[test]
-fn a_move_that_meets_a_new_rule_goes_along() {
+fn a_move_that_meets_a_new_rule_loses_nothing() {
     let mut fleet = Fleet::new(2);
     share(&mut fleet, 0, "x", "text");
     std::fs::rename(fleet.hosts[0].path("x"), fleet.hosts[0].path("x.o")).unwrap();
@@ -338,7 +340,7 @@ fn a_move_that_meets_a_new_rule_goes_along() {
     fleet.tell(1, look);
     fleet.commit(1);
     fleet.converge();
-    assert_eq!(fleet.hosts[1].read("x.o"), "text");
+    assert_eq!(fleet.hosts[0].read("x.o"), "text");
     assert!(!exists(&fleet, 1, "x"));
     assert_quiet(&mut fleet);
 }
@@ -362,9 +364,10 @@ fn a_directory_that_the_log_moves_out_of_a_rule_is_made_anew_if_it_is_gone() {
 }
 
 #[test]
-fn a_directory_follows_the_log_into_an_ignored_one_that_the_host_never_had() {
+fn a_directory_that_moved_into_an_ignored_one_stays_only_where_it_was_moved() {
     let mut fleet = Fleet::new(2);
-    std::fs::create_dir(fleet.hosts[0].path("old")).unwrap();
+    std::fs::create_dir_all(fleet.hosts[0].path("old/below")).unwrap();
+    share(&mut fleet, 0, "old/below/page", "text");
     share(&mut fleet, 0, "old/page", "text");
     fleet.ask(1, Query::SetPause(Scope::Here, Some("test".to_owned())));
     std::fs::create_dir_all(fleet.hosts[0].path("build/in")).unwrap();
@@ -374,8 +377,8 @@ fn a_directory_follows_the_log_into_an_ignored_one_that_the_host_never_had() {
     share(&mut fleet, 0, RULES, "build/\n");
     fleet.ask(1, Query::SetPause(Scope::Here, None));
     fleet.converge();
-    assert_eq!(fleet.hosts[1].read("build/in/new/page"), "text");
-    assert!(!exists(&fleet, 1, "old"));
+    assert_eq!(fleet.hosts[0].read("build/in/new/page"), "text");
+    assert_eq!([0, 1].map(|at| exists(&fleet, at, "old")), [false; 2]);
     assert_quiet(&mut fleet);
 }
 
@@ -411,7 +414,7 @@ fn an_edit_that_meets_its_own_rule_is_kept() {
     assert_eq!(fleet.hosts[0].read("x.o"), "two, in flight");
     assert!(fleet.find_bytes(ContentId::of(b"two, in flight")).is_some());
     assert_quiet(&mut fleet);
-    std::fs::remove_file(fleet.hosts[0].path(RULES)).unwrap();
+    fleet.hosts[0].write(RULES, "");
     fleet.converge();
     fleet.assert_same();
     assert_eq!(fleet.hosts[1].read("x.o"), "two, in flight");

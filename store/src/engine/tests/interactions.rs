@@ -8,7 +8,6 @@ use pickbox_types::breaker::HoldRule;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Hint, Observation, Place, Seen, Sighting};
-use pickbox_types::op::Take;
 use pickbox_types::requests::{Answer, HoldChoice, Query};
 
 use super::fleet::{Fleet, Way, rel, share};
@@ -526,15 +525,12 @@ fn a_rule_over_held_deletions_lets_nothing_through() {
     fleet.look(1);
     fleet.settle();
     share(&mut fleet, 0, ".pickboxignore", "d/\n");
-    std::fs::remove_file(fleet.hosts[0].path(".pickboxignore")).unwrap();
-    fleet.converge();
-    assert_eq!(fleet.hosts[0].tree(), before);
-    let Answer::Held(lines) = fleet.ask(1, Query::Held) else { panic!() };
-    assert_eq!(lines[0].files, 6, "{lines:?}");
-    fleet.ask(1, Query::Reject(HoldChoice::All));
+    fleet.hosts[0].write(".pickboxignore", "");
     fleet.converge();
     fleet.assert_same();
-    assert_eq!(fleet.hosts[1].tree(), before);
+    let mut after = fleet.hosts[1].tree();
+    after.remove(".pickboxignore");
+    assert_eq!(after, before);
 }
 
 /// Trap T20: a held deletion is not one for a node that is admitted anew, nor let through by a state
@@ -604,9 +600,8 @@ fn what_is_held_is_renamed_elsewhere() {
     }
 }
 
-/// The copy of a conflict is ignored, so one node alone has it, and it is the one to be taken.
 #[test]
-fn an_ignored_copy_can_be_taken() {
+fn an_ignored_conflict_copy_stays_on_the_host_that_lost() {
     for large in [false, true] {
         let text = |text: &str| if large { text.repeat(20_000) } else { text.to_owned() };
         let mut fleet = Fleet::new(3);
@@ -619,15 +614,11 @@ fn an_ignored_copy_can_be_taken() {
         fleet.commit(0);
         fleet.commit(1);
         fleet.settle();
-        let query = Query::Resolve { path: rel("f"), take: Take::Theirs, seen: None };
-        let answer = fleet.ask(2, query);
-        assert!(matches!(answer, Answer::Committed(_)), "{answer:?}");
+        fleet.converge();
+        let copy = fleet.hosts[1].tree().into_keys().find(|name| name.starts_with("f.conflict-"));
+        assert_eq!(fleet.hosts[1].read(&copy.unwrap()), text("right"));
         for at in 0..3 {
-            fleet.look(at);
-        }
-        fleet.settle();
-        for at in 0..3 {
-            assert_eq!(fleet.hosts[at].read("f"), text("right"));
+            assert_eq!(fleet.hosts[at].read("f"), text("left"));
             let status = fleet.hosts[at].engine().store_status().unwrap();
             assert_eq!((status.undecided, status.unplaced), (0, 0), "{at} {:?}", status.waiting);
         }
@@ -839,7 +830,6 @@ fn an_edit_is_found_in_the_directory_that_the_log_renamed() {
 fn directories_that_meet_are_as_closed_as_either() {
     for closed in [0, 1] {
         let mut fleet = Fleet::new(2);
-        fleet.begin_lists();
         for host in 0..2 {
             let path = fleet.hosts[host].path("d");
             std::fs::create_dir(&path).unwrap();

@@ -10,7 +10,6 @@ use pickbox_types::files::{FileAnswer, FileQuery, Source, Step};
 use pickbox_types::history_rows::HistoryFilter;
 use pickbox_types::history_status::HistoryStatus;
 use pickbox_types::interim::{SPARE_BYTES_MIN, TIMES_MAX};
-use pickbox_types::level::Level;
 use pickbox_types::node_status::NodeStatus;
 use pickbox_types::past::PastQuery;
 use pickbox_types::requests::{Answer, Query};
@@ -36,17 +35,8 @@ fn id(text: &str) -> ContentId {
 }
 
 impl Fleet {
-    fn with_past(count: u64) -> Self {
-        let mut fleet = Self::of(count, Level::RULES);
-        fleet.settle();
-        if fleet.hosts[0].engine().index.level() < Level::RULES {
-            fleet.raise(0);
-        }
-        fleet
-    }
-
     fn on_small_disks(count: u64) -> Self {
-        let mut fleet = Self::with_past(count);
+        let mut fleet = Self::new(count);
         fleet.settle();
         fleet.hosts.iter_mut().for_each(|host| host.engine().disk.history.pretend(SMALL));
         fleet
@@ -103,7 +93,7 @@ impl Fleet {
 /// The file of a spare is overwritten with a later version.
 #[test]
 fn a_version_of_a_busy_file_that_a_snapshot_has_is_no_spare() {
-    let mut fleet = Fleet::with_past(1);
+    let mut fleet = Fleet::new(1);
     let (pinned, mut versions) = ([TIMES_MAX, TIMES_MAX + 2], Vec::new());
     for number in 0..TIMES_MAX + 5 {
         let text = format!("{number:8}").repeat(usize::try_from(SPARE_BYTES_MIN / 8).unwrap());
@@ -130,7 +120,7 @@ fn a_version_of_a_busy_file_that_a_snapshot_has_is_no_spare() {
 #[test]
 fn a_cluster_of_one_keeps_what_went_through_the_log() {
     for restart in [Fleet::kill, Fleet::stop] {
-        let mut fleet = Fleet::with_past(1);
+        let mut fleet = Fleet::new(1);
         share(&mut fleet, 0, "a", "before a checkpoint");
         fleet.checkpoint(0);
         let first = fleet.stat(0, "a").unwrap().version;
@@ -153,7 +143,7 @@ fn a_cluster_of_one_keeps_what_went_through_the_log() {
 
 #[test]
 fn a_cluster_of_one_keeps_a_large_put() {
-    let mut fleet = Fleet::with_past(1);
+    let mut fleet = Fleet::new(1);
     fleet.settle();
     let query = FileQuery::Draft { from: None, announced_bytes: 0 };
     let FileAnswer::Draft(draft) = fleet.file(0, query) else { panic!() };
@@ -277,7 +267,7 @@ fn pinned_contents_stay_until_their_snapshot_is_deleted() {
 
 #[test]
 fn a_node_that_joins_later_fetches_the_snapshot() {
-    let mut fleet = Fleet::with_past(2);
+    let mut fleet = Fleet::new(2);
     share(&mut fleet, 0, "f", &large(1));
     share(&mut fleet, 0, "renamed", &large(2));
     let snapshot = fleet.take_snapshot();
@@ -295,7 +285,7 @@ fn a_node_that_joins_later_fetches_the_snapshot() {
 #[test]
 fn contents_that_no_node_has_raise_an_alarm() {
     for count in [1, 2] {
-        let mut fleet = Fleet::with_past(count);
+        let mut fleet = Fleet::new(count);
         share(&mut fleet, 0, "f", &large(1));
         let snapshot = fleet.take_snapshot();
         fleet.lose_contents();
@@ -337,7 +327,7 @@ fn a_copied_snapshot_survives_an_overwrite_on_the_only_node() {
 
 #[test]
 fn a_list_that_is_too_long_loses_the_rows_of_a_busy_file() {
-    let mut fleet = Fleet::with_past(2);
+    let mut fleet = Fleet::new(2);
     share(&mut fleet, 0, "contract", "good");
     share(&mut fleet, 0, "contract", "spoilt");
     (0..30).for_each(|number| share(&mut fleet, 0, "busy", &number.to_string()));

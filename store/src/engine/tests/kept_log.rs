@@ -12,7 +12,7 @@ use crate::engine::lifecycle::catchup::sender::HELD_LOG_BYTES_MAX;
 
 /// The second host misses one edit.
 fn with_one_away() -> Fleet {
-    let mut fleet = Fleet::of(3, Level::UNTRACK);
+    let mut fleet = Fleet::new(3);
     share(&mut fleet, 0, "a", "first");
     fleet.pass(1, 10_000);
     edit(&mut fleet, "second");

@@ -4,8 +4,6 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 
-use pickbox_types::level::Level;
-
 use super::fleet::{Fleet, Host, share};
 
 fn make_directory(host: &Host, path: &str, mode: u32) {
@@ -15,9 +13,8 @@ fn make_directory(host: &Host, path: &str, mode: u32) {
 
 /// The second node writes to `site/private/run/log` after the first has deleted `site/private`, and then done something
 /// else. Returns each path of the first node's folder, directories with their modes.
-fn after_late_edit(level: Level, size: usize, meanwhile: fn(&Host)) -> Vec<String> {
-    let mut fleet = Fleet::of(2, level);
-    fleet.raise(0);
+fn after_late_edit(size: usize, meanwhile: fn(&Host)) -> Vec<String> {
+    let mut fleet = Fleet::new(2);
     for (path, mode) in [("site", 0o755), ("site/private", 0o710), ("site/private/run", 0o755)] {
         make_directory(&fleet.hosts[0], path, mode);
     }
@@ -45,7 +42,7 @@ fn after_late_edit(level: Level, size: usize, meanwhile: fn(&Host)) -> Vec<Strin
 #[test]
 fn a_late_edit_returns_below_its_directories_with_their_modes() {
     for size in [10, 50_000] {
-        let tree = after_late_edit(Level::RULES, size, |_| {});
+        let tree = after_late_edit(size, |_| {});
         assert_eq!(
             tree,
             ["site 755", "site/private 710", "site/private/run 755", "site/private/run/log late"]
@@ -55,7 +52,7 @@ fn a_late_edit_returns_below_its_directories_with_their_modes() {
 
 #[test]
 fn a_late_edit_follows_a_directory_above_that_was_renamed() {
-    let tree = after_late_edit(Level::RULES, 10, |host| {
+    let tree = after_late_edit(10, |host| {
         fs::rename(host.path("site"), host.path("www")).unwrap();
     });
     assert_eq!(
@@ -66,27 +63,15 @@ fn a_late_edit_follows_a_directory_above_that_was_renamed() {
 
 #[test]
 fn a_late_edit_stays_out_of_a_public_directory_that_has_the_name_now() {
-    let tree =
-        after_late_edit(Level::RULES, 10, |host| make_directory(host, "site/private", 0o755));
+    let tree = after_late_edit(10, |host| make_directory(host, "site/private", 0o755));
     let own = tree[2].strip_suffix(" 710").unwrap();
     assert!(own.starts_with("site/private.conflict-node2-"), "{tree:?}");
     assert_eq!(tree[3..], [format!("{own}/run 755"), format!("{own}/run/log late")]);
 }
 
-/// The history of the first level has no directories.
-#[test]
-fn directories_whose_modes_are_not_known_return_private() {
-    let tree = after_late_edit(Level::FIRST, 10, |_| {});
-    assert_eq!(
-        tree,
-        ["site 755", "site/private 700", "site/private/run 700", "site/private/run/log late"]
-    );
-}
-
 #[test]
 fn a_late_edit_is_kept_on_a_host_that_once_lost_its_power() {
-    let mut fleet = Fleet::of(2, Level::RULES);
-    fleet.raise(0);
+    let mut fleet = Fleet::new(2);
     super::durability::cut_power(&mut fleet, 1);
     fleet.start(1);
     fleet.converge();

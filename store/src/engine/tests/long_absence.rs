@@ -13,7 +13,6 @@ use pickbox_types::rules::RuleChange;
 use super::durability::{cut_power, shift_journals};
 use super::fleet::{Fleet, Way, rel, share};
 use super::tools::{change_attributes, copy_tree, let_the_clock_tick};
-use crate::agreed::level::NEWEST;
 use crate::engine::ExistingFilesPolicy::{self, Ask, Discard, Merge};
 use crate::engine::FolderRule;
 
@@ -77,8 +76,7 @@ fn large(letter: &str) -> String {
 
 /// A cluster with a site, which has been running for longer than its history reaches.
 fn site() -> Fleet {
-    let mut fleet = Fleet::of(2, NEWEST);
-    fleet.raise(0);
+    let mut fleet = Fleet::new(2);
     fleet.hosts[1].existing_files = Ask;
     for directory in ["empty", "plugin"] {
         fs::create_dir(fleet.hosts[0].path(directory)).unwrap();

@@ -4,7 +4,6 @@ use std::fs;
 use std::sync::Arc;
 
 use pickbox_raft_core::ids::{Fingerprint, NodeId};
-use pickbox_types::level::Level;
 use pickbox_types::mirrors::{MirrorChange, MirrorQuery, MirrorRefusal, MirrorReport, MirrorToken};
 use pickbox_types::requests::{Answer, Query};
 
@@ -35,7 +34,7 @@ fn enrol(fleet: &mut Fleet) {
 
 #[test]
 fn the_list_survives_a_restart_and_a_state_transfer_and_is_compared() {
-    let mut fleet = Fleet::of(3, Level::RULES);
+    let mut fleet = Fleet::new(3);
     fleet.settle();
     fleet.stop(2);
     enrol(&mut fleet);
@@ -57,22 +56,16 @@ fn the_list_survives_a_restart_and_a_state_transfer_and_is_compared() {
 
 #[test]
 fn a_change_that_cannot_succeed_stays_out_of_the_log() {
-    let unknown = MirrorRefusal::Unknown("edge".into());
-    for (level, step, why) in [
-        (Level::LISTS, token(), MirrorRefusal::NeedsUpgrade),
-        (Level::RULES, MirrorChange::Revoke("edge".into()), unknown),
-    ] {
-        let mut fleet = Fleet::of(2, level);
-        fleet.settle();
-        let entries = fleet.log_len();
-        assert_eq!(change(&mut fleet, step), Answer::MirrorRefused(why));
-        assert_eq!(fleet.log_len(), entries);
-    }
+    let mut fleet = Fleet::new(2);
+    let entries = fleet.log_len();
+    let answer = change(&mut fleet, MirrorChange::Revoke("edge".into()));
+    assert_eq!(answer, Answer::MirrorRefused(MirrorRefusal::Unknown("edge".into())));
+    assert_eq!(fleet.log_len(), entries);
 }
 
 #[test]
 fn only_changes_of_its_directory_put_a_mirror_behind() {
-    let mut fleet = Fleet::of(2, Level::RULES);
+    let mut fleet = Fleet::new(2);
     fleet.settle();
     fs::create_dir(fleet.hosts[0].path("site")).unwrap();
     share(&mut fleet, 0, "site/a", "one");
@@ -97,7 +90,7 @@ fn report(fleet: &mut Fleet, problem: Option<&str>) {
 
 #[test]
 fn the_problem_of_a_mirror_counts_when_it_is_repeated() {
-    let mut fleet = Fleet::of(1, Level::RULES);
+    let mut fleet = Fleet::new(1);
     fleet.settle();
     enrol(&mut fleet);
     let shown = [Some("lost node2"), None, Some("full"), Some("full"), None].map(|problem| {
@@ -111,7 +104,7 @@ fn the_problem_of_a_mirror_counts_when_it_is_repeated() {
 fn a_restart_neither_hides_the_absence_of_a_mirror_nor_invents_one() {
     const HOUR_MS: u64 = 3_600_000;
     for has_left in [false, true] {
-        let mut fleet = Fleet::of(1, Level::RULES);
+        let mut fleet = Fleet::new(1);
         fleet.settle();
         enrol(&mut fleet);
         // The next run begins two hours later.

@@ -49,6 +49,7 @@ mod nowhere;
 mod offers;
 mod old_disks;
 mod old_folders;
+mod old_levels;
 mod own_proposals;
 mod owners;
 mod partitions;

@@ -17,7 +17,6 @@ use pickbox_types::sqlite::example_database;
 use super::durability::{cut_power, shift_journals};
 use super::fleet::{Fleet, Way, rel, share};
 use super::tools::copy_tree;
-use crate::agreed::level::NEWEST;
 
 /// Longer than a tick of the clock that gives files their times.
 const CLOCK_TICK: Duration = Duration::from_millis(20);
@@ -30,8 +29,7 @@ fn now() -> SystemTime {
 }
 
 fn pair() -> Fleet {
-    let mut fleet = Fleet::of(2, NEWEST);
-    fleet.raise(0);
+    let mut fleet = Fleet::new(2);
     fs::create_dir(fleet.hosts[0].path("app")).unwrap();
     fleet.converge();
     fleet

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
 
-use pickbox_types::level::Level;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Observation, Seen, Sighting};
 use pickbox_types::requests::{Answer, Query, Scope};
@@ -85,7 +84,7 @@ fn outcome(fleet: &mut Fleet, rule: FolderRule) -> String {
 
 #[test]
 fn a_restored_disk_is_brought_up_to_date_also_after_a_kill() {
-    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     Backup::outdated(&mut fleet).restore_disk(&fleet);
     fleet.start(0);
     fleet.kill(0);
@@ -94,7 +93,7 @@ fn a_restored_disk_is_brought_up_to_date_also_after_a_kill() {
 
 /// Restores a snapshot that has the old names, and then one that also has the new names. Returns the names at the end.
 fn names_after_two_restores(between: impl FnOnce(&Fleet)) -> Vec<String> {
-    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     fleet.settle();
     fs::create_dir(fleet.hosts[0].path("old-directory")).unwrap();
     share(&mut fleet, 0, "old-file", "text");
@@ -149,7 +148,7 @@ fn what_a_user_made_at_a_former_name_after_an_adoption_is_sent() {
 
 #[test]
 fn a_file_that_is_read_only_after_a_checkpoint_is_adopted_too() {
-    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     Backup::outdated(&mut fleet).restore_disk(&fleet);
     fleet.start(0);
     while fleet.deliver(0) {}
@@ -171,7 +170,7 @@ fn a_file_that_is_read_only_after_a_checkpoint_is_adopted_too() {
 
 #[test]
 fn a_wait_does_not_end_while_a_deleted_file_is_still_unread() {
-    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     fleet.settle();
     share(&mut fleet, 0, "deleted", "deleted");
     let backup = Backup::take(&fleet);
@@ -200,7 +199,7 @@ fn a_wait_does_not_end_while_a_deleted_file_is_still_unread() {
 
 #[test]
 fn an_unknown_large_file_is_not_sent_before_the_check_for_writers() {
-    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     let backup = Backup::outdated(&mut fleet);
     fs::write(backup.folder.join("half"), "half".repeat(20_000)).unwrap();
     backup.restore_disk(&fleet);
@@ -224,7 +223,7 @@ fn an_unknown_large_file_is_not_sent_before_the_check_for_writers() {
 
 #[test]
 fn an_accepted_old_copy_is_brought_up_to_date() {
-    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     let backup = Backup::outdated(&mut fleet);
     fs::remove_dir_all(fleet.hosts[0].path("")).unwrap();
     fs::rename(backup.folder, fleet.hosts[0].path("")).unwrap();
@@ -234,7 +233,7 @@ fn an_accepted_old_copy_is_brought_up_to_date() {
 /// Source: the simulated folder. The cluster has the path of the directory, so only its entries can stay ignored.
 #[test]
 fn the_entries_of_an_ignored_directory_in_an_old_copy_stay_on_its_host_and_are_reported() {
-    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     fleet.settle();
     share(&mut fleet, 0, ".pickboxignore", "/cache");
     let (folder, copy) = (fleet.hosts[0].path(""), fleet.hosts[0].state().with_file_name("copy"));
@@ -257,7 +256,7 @@ fn the_entries_of_an_ignored_directory_in_an_old_copy_stay_on_its_host_and_are_r
 
 #[test]
 fn what_the_ignore_files_of_an_old_copy_cover_stays_on_its_host() {
-    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     fleet.settle();
     fs::create_dir_all(fleet.hosts[0].path("release/config")).unwrap();
     fleet.hosts[0].write(".pickboxignore", "/key\n/page");
@@ -288,7 +287,7 @@ fn what_the_ignore_files_of_an_old_copy_cover_stays_on_its_host() {
 
 #[test]
 fn a_rollback_inside_the_folder_is_replicated() {
-    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     let backup = Backup::outdated(&mut fleet);
     backup.restore_files(&fleet);
     let present = stamp(&fleet);
@@ -299,14 +298,14 @@ fn a_rollback_inside_the_folder_is_replicated() {
 
 #[test]
 fn the_only_member_goes_on_with_its_restored_disk() {
-    let mut fleet = Fleet::of(1, Level::UNTRACK);
+    let mut fleet = Fleet::new(1);
     Backup::outdated(&mut fleet).restore_disk(&fleet);
     assert_eq!(outcome(&mut fleet, FolderRule::Marked), ROLLED_BACK);
 }
 
 #[test]
 fn a_disk_that_goes_back_during_a_run_is_not_scanned() {
-    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     let backup = Backup::outdated(&mut fleet);
     fleet.start(0);
     fleet.settle();

@@ -3,7 +3,6 @@
 use std::fs;
 
 use pickbox_raft::api::{Delivery, ProposalError};
-use pickbox_types::level::Level;
 
 use super::fleet::{Fleet, share};
 use crate::engine::Event;
@@ -25,8 +24,8 @@ fn rename(fleet: &Fleet, at: usize, from: &str, to: &str) {
 }
 
 /// The second host does `first`, which is committed behind its back, and then `later`. Returns the files in the end.
-fn outcome(level: Level, way: Way, first: Step, later: Step) -> String {
-    let mut fleet = Fleet::of(3, level);
+fn outcome(way: Way, first: Step, later: Step) -> String {
+    let mut fleet = Fleet::new(3);
     fleet.settle();
     share(&mut fleet, 1, "a", "0");
     first(&mut fleet);
@@ -64,9 +63,9 @@ fn outcome(level: Level, way: Way, first: Step, later: Step) -> String {
 }
 
 #[track_caller]
-fn assert_outcome(level: Level, first: Step, later: Step, expected: &str) {
+fn assert_outcome(first: Step, later: Step, expected: &str) {
     for way in [Way::State, Way::RestartThenState, Way::StateThenKill, Way::Refusal] {
-        assert_eq!(outcome(level, way, first, later), expected, "{way:?}");
+        assert_eq!(outcome(way, first, later), expected, "{way:?}");
     }
 }
 
@@ -75,25 +74,23 @@ const CREATE: Step = |fleet| fleet.hosts[1].write("b", "1");
 
 #[test]
 fn a_later_edit_builds_on_the_first() {
-    assert_outcome(Level::FIRST, EDIT, |fleet| fleet.hosts[1].write("a", "22"), "a=22");
-    assert_outcome(Level::UNTRACK, CREATE, |fleet| fleet.hosts[1].write("b", "22"), "a=0 b=22");
+    assert_outcome(EDIT, |fleet| fleet.hosts[1].write("a", "22"), "a=22");
+    assert_outcome(CREATE, |fleet| fleet.hosts[1].write("b", "22"), "a=0 b=22");
 }
 
 #[test]
 fn a_change_that_its_author_took_back_stays_undone() {
-    let level = Level::UNTRACK;
-    assert_outcome(level, EDIT, |fleet| fleet.hosts[1].write("a", "0"), "a=0");
-    assert_outcome(level, CREATE, |it| fs::remove_file(it.hosts[1].path("b")).unwrap(), "a=0");
-    assert_outcome(level, |it| rename(it, 1, "a", "b"), |it| rename(it, 1, "b", "a"), "a=0");
+    assert_outcome(EDIT, |fleet| fleet.hosts[1].write("a", "0"), "a=0");
+    assert_outcome(CREATE, |it| fs::remove_file(it.hosts[1].path("b")).unwrap(), "a=0");
+    assert_outcome(|it| rename(it, 1, "a", "b"), |it| rename(it, 1, "b", "a"), "a=0");
 }
 
 #[test]
 fn what_another_host_made_of_the_change_counts() {
-    let level = Level::UNTRACK;
-    assert_outcome(level, EDIT, |fleet| fleet.hosts[0].write("a", "other"), "a=other");
-    assert_outcome(level, CREATE, |it| fs::remove_file(it.hosts[0].path("b")).unwrap(), "a=0");
-    assert_outcome(level, CREATE, |it| rename(it, 0, "b", "c"), "a=0 c=1");
-    assert_outcome(level, |it| rename(it, 1, "a", "b"), |it| rename(it, 0, "b", "c"), "c=0");
+    assert_outcome(EDIT, |fleet| fleet.hosts[0].write("a", "other"), "a=other");
+    assert_outcome(CREATE, |it| fs::remove_file(it.hosts[0].path("b")).unwrap(), "a=0");
+    assert_outcome(CREATE, |it| rename(it, 0, "b", "c"), "a=0 c=1");
+    assert_outcome(|it| rename(it, 1, "a", "b"), |it| rename(it, 0, "b", "c"), "c=0");
 }
 
 #[test]
@@ -102,7 +99,7 @@ fn a_true_conflict_has_one_copy_with_the_newest_edit() {
         fleet.hosts[0].write("a", "other");
         fleet.hosts[1].write("a", "22");
     };
-    assert_outcome(Level::UNTRACK, EDIT, both, "a=other a.conflict=22");
+    assert_outcome(EDIT, both, "a=other a.conflict=22");
     let too_late: Step = |fleet| {
         fleet.hosts[0].write("a", "other");
         fleet.look(0);
@@ -110,5 +107,5 @@ fn a_true_conflict_has_one_copy_with_the_newest_edit() {
         EDIT(fleet);
     };
     let again: Step = |fleet| fleet.hosts[1].write("a", "22");
-    assert_outcome(Level::UNTRACK, too_late, again, "a=other a.conflict=22");
+    assert_outcome(too_late, again, "a=other a.conflict=22");
 }

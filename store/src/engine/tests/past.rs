@@ -6,7 +6,6 @@ use std::ops::ControlFlow;
 use pickbox_raft_core::ids::Index;
 use pickbox_types::files::FileQuery;
 use pickbox_types::history_rows::HISTORY_KEPT_MS;
-use pickbox_types::level::Level;
 use pickbox_types::observation::{Hint, Observation, Place, Seen, Sighting};
 use pickbox_types::past::{
     ChangeNote, ChangeOrder, ChangeQuery, ChangeRow, ChangeScope, PastQuery,
@@ -16,15 +15,8 @@ use pickbox_types::snapshots::SnapshotChange;
 
 use super::durability::{forget, lead};
 use super::fleet::{Fleet, rel, share};
-use crate::agreed::level::NEWEST;
 
 const HOUR_MS: u64 = 60 * 60 * 1_000;
-
-fn newest_fleet(count: u64) -> Fleet {
-    let mut fleet = Fleet::of(count, Level::RULES);
-    fleet.settle();
-    fleet
-}
 
 fn change(fleet: &mut Fleet, change: SnapshotChange) -> Index {
     fleet.done(0, FileQuery::Past(PastQuery::ChangeSnapshots(change)))
@@ -32,7 +24,7 @@ fn change(fleet: &mut Fleet, change: SnapshotChange) -> Index {
 
 #[test]
 fn the_leader_takes_scheduled_snapshots_and_keeps_the_newest() {
-    let mut fleet = newest_fleet(3);
+    let mut fleet = Fleet::new(3);
     lead(&mut fleet, 0);
     change(&mut fleet, SnapshotChange::Schedule { hourly: Some(2), daily: None });
     let mut names = std::collections::BTreeSet::new();
@@ -47,7 +39,7 @@ fn the_leader_takes_scheduled_snapshots_and_keeps_the_newest() {
 
 #[test]
 fn old_changes_are_removed_except_those_of_a_snapshot() {
-    let mut fleet = newest_fleet(3);
+    let mut fleet = Fleet::new(3);
     lead(&mut fleet, 0);
     share(&mut fleet, 0, "f", "one");
     let name = || "kept".parse().unwrap();
@@ -70,7 +62,7 @@ fn old_changes_are_removed_except_those_of_a_snapshot() {
 /// The list of displaced versions knows this one only under its later path.
 #[test]
 fn a_version_is_read_by_the_path_that_it_had_then() {
-    let mut fleet = newest_fleet(2);
+    let mut fleet = Fleet::new(2);
     fs::create_dir(fleet.hosts[0].path("site")).unwrap();
     share(&mut fleet, 0, "site/index", "one");
     let index = fleet.stat(0, "site/index").unwrap().version;
@@ -84,8 +76,7 @@ fn a_version_is_read_by_the_path_that_it_had_then() {
 /// Without the note, an undo would delete the file as a new one.
 #[test]
 fn a_first_file_that_is_unreadable_at_first_gets_its_note() {
-    let mut fleet = Fleet::of(2, NEWEST);
-    fleet.raise(0);
+    let mut fleet = Fleet::new(2);
     fleet.kill(1);
     fs::remove_dir_all(fleet.hosts[1].state()).unwrap();
     fs::create_dir(fleet.hosts[1].state()).unwrap();

@@ -10,13 +10,11 @@ use rustix::io::Errno;
 
 use super::durability::{cut_power, shift_journals, tear};
 use super::fleet::{Fleet, rel, share};
-use crate::agreed::level::NEWEST;
 use crate::engine::gates::{Activity, Halt};
 
 /// Host 1 has lost its power after a deployment, and is back at the moment before the swap.
 fn cut_in_a_deployment() -> Fleet {
-    let mut fleet = Fleet::of(2, NEWEST);
-    fleet.raise(0);
+    let mut fleet = Fleet::new(2);
     fleet.checkpoint(1);
     let writer = &fleet.hosts[0];
     fs::create_dir_all(writer.path("new/empty")).unwrap();
@@ -86,8 +84,7 @@ fn what_users_wrote_among_it_is_sent_unless_it_was_ignored() {
 #[test]
 fn former_bytes_under_a_new_time_do_not_replace_an_unsynced_version() {
     for is_synced in [false, true] {
-        let mut fleet = Fleet::of(2, NEWEST);
-        fleet.raise(0);
+        let mut fleet = Fleet::new(2);
         share(&mut fleet, 1, "f", "older");
         fleet.checkpoint(1);
         share(&mut fleet, 1, "f", "between");
@@ -131,8 +128,7 @@ fn nothing_is_placed_or_proposed_before_the_scan_has_ended() {
 /// After a crash under systemd the folder is mounted anew, which looks like a power outage.
 #[test]
 fn what_is_made_again_after_a_crash_is_a_users() {
-    let mut fleet = Fleet::of(2, NEWEST);
-    fleet.raise(0);
+    let mut fleet = Fleet::new(2);
     fs::create_dir(fleet.hosts[0].path("lock")).unwrap();
     fleet.converge();
     fs::remove_dir(fleet.hosts[0].path("lock")).unwrap();
@@ -166,8 +162,7 @@ fn a_torn_version_with_the_time_of_a_deleted_one_is_not_sent() {
 /// The row equals the log, but may be from before both renames.
 #[test]
 fn a_file_that_was_renamed_and_back_is_not_deleted() {
-    let mut fleet = Fleet::of(2, NEWEST);
-    fleet.raise(0);
+    let mut fleet = Fleet::new(2);
     share(&mut fleet, 0, "a", "text");
     fleet.checkpoint(1);
     for (from, to) in [("a", "b"), ("b", "a")] {

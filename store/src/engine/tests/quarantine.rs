@@ -4,7 +4,6 @@ use std::fs;
 
 use pickbox_fs::UNFINISHED_FILE;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::level::Level;
 use pickbox_types::name::Name;
 use pickbox_types::record::Body;
 use rustix::fs::{CWD, FileType, Mode};
@@ -197,7 +196,7 @@ fn evict(fleet: &mut Fleet, at: usize, path: &str) -> std::path::PathBuf {
 
 #[test]
 fn a_directory_that_is_another_one_in_quarantine_holds_nothing_up() {
-    let mut fleet = Fleet::of(2, Level::RULES);
+    let mut fleet = Fleet::new(2);
     fs::create_dir(fleet.hosts[0].path("d")).unwrap();
     fleet.converge();
     let kept = evict(&mut fleet, 0, "d");
@@ -217,8 +216,8 @@ fn a_directory_that_is_another_one_in_quarantine_holds_nothing_up() {
 
 /// At the top of the folder, no rule would ignore the file.
 #[test]
-fn before_the_upgrade_a_deleted_directory_returns_below_its_ignore_rules() {
-    let mut fleet = Fleet::of(2, Level::FIRST);
+fn a_deleted_directory_returns_below_its_ignore_rules() {
+    let mut fleet = Fleet::new(2);
     fs::create_dir_all(fleet.hosts[0].path("site/d")).unwrap();
     share(&mut fleet, 0, "site/.pickboxignore", ".env\n");
     fleet.hosts[1].write("site/d/.env", "secret");
@@ -234,7 +233,7 @@ fn before_the_upgrade_a_deleted_directory_returns_below_its_ignore_rules() {
 
 #[test]
 fn a_large_file_is_sent_although_its_directory_waits_for_its_name() {
-    let mut fleet = Fleet::of(2, Level::RULES);
+    let mut fleet = Fleet::new(2);
     fs::create_dir(fleet.hosts[0].path("d")).unwrap();
     fleet.converge();
     fleet.has_slow_offers = true;
@@ -261,9 +260,9 @@ fn a_large_file_is_sent_although_its_directory_waits_for_its_name() {
 
 /// The watcher reads nothing at an ignored name, so the sweep has to.
 #[test]
-fn an_unread_entry_leaves_quarantine_for_an_ignored_name() {
+fn an_unread_entry_with_an_ignored_name_leaves_quarantine() {
     for path in ["d", "d/f"] {
-        let mut fleet = Fleet::of(2, Level::FIRST);
+        let mut fleet = Fleet::new(2);
         fs::create_dir(fleet.hosts[0].path("d")).unwrap();
         share(&mut fleet, 0, "d/f", "text");
         fs::rename(fleet.hosts[0].path(path), fleet.hosts[0].path("hidden")).unwrap();
@@ -283,7 +282,7 @@ fn an_unread_entry_leaves_quarantine_for_an_ignored_name() {
         while fleet.deliver(1) {}
         fleet.pass(1, 1_000);
         fleet.converge();
-        assert!(!kept.exists() && fleet.hosts[1].path("hidden").exists(), "{path}");
+        assert!(!kept.exists() && fleet.hosts[0].path("hidden").exists(), "{path}");
     }
 }
 
@@ -292,7 +291,7 @@ fn an_unread_entry_leaves_quarantine_for_an_ignored_name() {
 fn a_deleted_directory_that_returns_for_a_look_stays_only_with_a_new_file() {
     use std::os::unix::fs::PermissionsExt;
     for has_new_file in [false, true] {
-        let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
+        let mut fleet = Fleet::new(2);
         fs::create_dir_all(fleet.hosts[0].path("d/e")).unwrap();
         fs::set_permissions(fleet.hosts[0].path("d"), fs::Permissions::from_mode(0o710)).unwrap();
         fleet.converge();

@@ -9,7 +9,9 @@ use std::path::Path;
 
 use pickbox_types::content_id::ContentId;
 use pickbox_types::ignored::IGNORE_FILE;
-use pickbox_types::level::Level;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::requests::Query;
+use pickbox_types::rules::RuleChange;
 
 use super::fleet::{Fleet, Way, end, rel, share};
 
@@ -295,10 +297,12 @@ impl World {
     }
 
     fn run(seed: u64, trouble: Trouble) {
-        let mut fleet =
-            Fleet::of(3, if trouble == Trouble::Pins { Level::RULES } else { Level::FIRST });
-        if trouble == Trouble::Pins {
-            fleet.raise(0);
+        let mut fleet = Fleet::new(3);
+        if trouble == Trouble::Rules {
+            // Without this, a deleted ignore file leaves its files ignored, as under `Trouble::Pins`.
+            let release = vec!["unignore=always".parse().unwrap()];
+            fleet
+                .ask(0, Query::ChangeRules(RuleChange::Set(Pattern::parse("*").unwrap(), release)));
         }
         let mut world = Self {
             fleet,

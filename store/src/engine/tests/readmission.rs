@@ -4,7 +4,6 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use pickbox_types::content_id::ContentId;
-use pickbox_types::level::Level;
 use pickbox_types::requests::{Answer, Query};
 use rustix::fs::XattrFlags;
 
@@ -227,7 +226,7 @@ fn what_the_cluster_renamed_meanwhile_does_not_come_back() {
         fleet.settle_others(1);
         fleet.readmit(1, way);
         finish(&mut fleet);
-        assert_eq!(names(&fleet), "big.1 d e e/f hidden log log.1", "{way:?}");
+        assert_eq!(names(&fleet), "big.1 e e/f hidden log log.1", "{way:?}");
         assert_eq!(fleet.hosts[1].read("log"), "the next one");
     }
 }
@@ -235,7 +234,7 @@ fn what_the_cluster_renamed_meanwhile_does_not_come_back() {
 #[test]
 fn what_was_renamed_and_then_changed_does_not_come_back() {
     for way in WAYS {
-        let mut fleet = Fleet::of(3, Level::RULES);
+        let mut fleet = Fleet::new(3);
         for directory in ["d/sub", "empty", "site", "next"] {
             fs::create_dir_all(fleet.hosts[0].path(directory)).unwrap();
         }
@@ -267,7 +266,7 @@ fn what_was_renamed_and_then_changed_does_not_come_back() {
 /// P2: the folder shows the rename, or the file differs from every version.
 #[test]
 fn what_a_user_made_under_a_former_name_stays() {
-    let mut fleet = Fleet::of(3, Level::RULES);
+    let mut fleet = Fleet::new(3);
     for path in ["copied", "edited"] {
         share(&mut fleet, 0, path, path);
     }

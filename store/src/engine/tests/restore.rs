@@ -7,7 +7,6 @@ use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal, PastVersion, Source, Step};
 use pickbox_types::history_rows::Reason;
-use pickbox_types::level::Level;
 use pickbox_types::name::RelPath;
 use pickbox_types::requests::{Answer, Query};
 use pickbox_types::restoring::{FileData, StateHash};
@@ -126,7 +125,7 @@ fn a_deleted_directory_comes_back_at_once() {
     fleet.settle();
     fleet.converge();
     let past = fleet.past(1, "d");
-    assert!(past.len() == 22 && past.iter().all(|version| version.reason == Reason::Deleted));
+    assert!(past.len() == 24 && past.iter().all(|version| version.reason == Reason::Deleted));
     let step = |version: &PastVersion| Step::Put {
         path: version.path.clone(),
         content: Source::Version(version.path.clone(), version.entry.version),
@@ -205,8 +204,7 @@ fn same_state(fleet: &mut Fleet) -> (Step, Step) {
 /// A version would not show that only the mode has changed.
 #[test]
 fn a_state_comes_back_only_over_the_expected_one() {
-    let mut fleet = Fleet::of(2, Level::RULES);
-    fleet.raise(0);
+    let mut fleet = Fleet::new(2);
     share(&mut fleet, 0, "f", "one");
     let (first, back) = same_state(&mut fleet);
     let mode = fleet.stat(0, "f").unwrap().mode;
@@ -220,19 +218,6 @@ fn a_state_comes_back_only_over_the_expected_one() {
     fleet.done(1, transact(vec![second, back]));
     fleet.converge();
     assert_eq!((fleet.hosts[0].read("f"), fleet.stat(0, "f").unwrap().mode), ("one".into(), mode));
-}
-
-/// Nodes of 0.2.0 could not read them.
-#[test]
-fn the_steps_of_an_exact_restore_wait_for_the_upgrade() {
-    let mut fleet = Fleet::of(2, Level::LISTS);
-    share(&mut fleet, 0, "f", "one");
-    let (length, (expect, back)) = (fleet.log_len(), same_state(&mut fleet));
-    for step in [expect, back] {
-        let answer = fleet.ask(0, Query::File(transact(vec![step])));
-        assert!(matches!(answer, Answer::Blocked(_)), "{answer:?}");
-    }
-    assert_eq!(fleet.log_len(), length);
 }
 
 /// A list that is cut off says so, also if no current version and no deletion adds a line to the rows of the history.

@@ -13,7 +13,7 @@ use super::fleet::{Fleet, rel, share};
 
 /// Two hosts at the level of 0.7.0. The first one runs a service in `app` with this token.
 fn service() -> (Fleet, Index) {
-    let mut fleet = Fleet::of(2, Level::UPKEEP);
+    let mut fleet = Fleet::new(2);
     fleet.converge();
     fs::create_dir(fleet.hosts[0].path("app")).unwrap();
     share(&mut fleet, 0, "app/orders", "none");
@@ -116,7 +116,7 @@ fn flush_host(fleet: &mut Fleet, node: &str) -> Answer {
 #[test]
 fn a_flush_of_a_host_fetches_changes_that_its_watcher_has_not_reported() {
     for (at, node) in [(0, "node1"), (1, "node2")] {
-        let mut fleet = Fleet::of(2, Level::SAFETY);
+        let mut fleet = Fleet::new(2);
         fleet.converge();
         fleet.hosts[at].write("upload", "new");
         assert!(matches!(flush_host(&mut fleet, node), Answer::Flushed(_)));
@@ -126,7 +126,7 @@ fn a_flush_of_a_host_fetches_changes_that_its_watcher_has_not_reported() {
 
 #[test]
 fn a_flush_of_a_host_says_why_its_changes_stay_there() {
-    let mut fleet = Fleet::of(2, Level::SAFETY);
+    let mut fleet = Fleet::new(2);
     fleet.converge();
     fleet.ask(1, pause(Scope::Here));
     assert!(matches!(flush_host(&mut fleet, "node2"), Answer::Flushed(_)), "nothing is pending");

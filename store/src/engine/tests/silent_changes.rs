@@ -5,11 +5,21 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
 
 use super::fleet::{Fleet, Host, rel, share};
 use crate::contents::ContentCommand;
 use crate::engine::ports::WatchRequest;
 use crate::placed::LocalId;
+
+/// The paths that a host has asked its watcher to look at.
+fn examined(fleet: &Fleet, at: usize) -> Vec<RelPath> {
+    let path = |ask: &WatchRequest| match ask {
+        WatchRequest::Examine(path) => Some(path.clone()),
+        _ => None,
+    };
+    fleet.asked(at).iter().filter_map(path).collect()
+}
 
 /// What the clock of the file system would say if it did not tick between the last look and now.
 fn hold_the_clock(fleet: &mut Fleet, at: usize, path: &str) {
@@ -61,7 +71,7 @@ fn only_what_changed_at_the_end_of_the_former_run_is_read_again() {
     engine.lifecycle.racy.since = Some(stat.ctime);
     while fleet.deliver(0) {}
     fleet.walk(0);
-    assert_eq!(fleet.asked(0), [WatchRequest::Examine(rel("late"))]);
+    assert_eq!(examined(&fleet, 0), [rel("late")]);
     fleet.settle();
     fleet.walk(0);
     assert_eq!(fleet.asked(0), []);
@@ -122,7 +132,7 @@ fn a_file_that_is_placed_ahead_of_the_first_scan_is_not_read_back() {
     assert_eq!(fleet.hosts[1].read("edited"), "one");
     fleet.hosts[1].write("edited", "two");
     fleet.walk(1);
-    assert_eq!(fleet.asked(1), [WatchRequest::Examine(rel("edited"))]);
+    assert_eq!(examined(&fleet, 1), [rel("edited")]);
     fleet.converge();
     assert_eq!(fleet.hosts[0].read("edited"), "two");
 }

@@ -1,18 +1,15 @@
 //! Members of several versions, and a log that needs a later one than this.
 
-use pickbox_raft::api::Command;
 use pickbox_raft_core::ids::{Incarnation, NodeId, Serial};
 use pickbox_raft_core::log::{Content, Payload, Proposal};
 use pickbox_types::level::Level;
 use pickbox_types::op::{Change, Op};
 use pickbox_types::requests::{Answer, Query};
 
-use super::fleet::{Fleet, rel, share};
+use super::fleet::{Fleet, LEVEL, rel, share};
 use crate::agreed::level;
 use crate::agreed::payload::{self, VERSIONED_FORMAT};
-use crate::engine::cluster::founding_mark;
 use crate::engine::cluster::peer_status_cache::ANSWER_MS;
-use crate::engine::disk::state_dir::StateDir;
 use crate::engine::state::Engine;
 
 /// An entry as version 7.1.2 would write it.
@@ -66,7 +63,7 @@ impl Fleet {
         self.settle();
     }
 
-    fn level(&mut self, at: usize) -> Level {
+    pub(super) fn level(&mut self, at: usize) -> Level {
         self.hosts[at].engine().store_status().unwrap().rules.level
     }
 
@@ -92,12 +89,12 @@ fn the_level_rises_when_every_member_knows_it_and_somebody_says_so() {
         fleet.put(at, level::TEST_LEVEL);
         fleet.pass(at, 60_000);
         fleet.settle();
-        assert_eq!(fleet.level(at), Level::FIRST, "not by itself: there is a way back");
+        assert_eq!(fleet.level(at), LEVEL, "not by itself: there is a way back");
     }
     let answer = fleet.raise(0);
     let Answer::Blocked(why) = answer else { panic!("node3 does not know it: {answer:?}") };
     assert!(why.contains("node3") && !why.contains("node2"), "{why}");
-    fleet.put(1, Level::FIRST);
+    fleet.put(1, LEVEL);
     share(&mut fleet, 1, "back", "text");
     for at in [1, 2] {
         fleet.put(at, level::TEST_LEVEL);
@@ -105,62 +102,15 @@ fn the_level_rises_when_every_member_knows_it_and_somebody_says_so() {
     let Answer::Committed(raised) = fleet.raise(2) else { panic!("all know it") };
     share(&mut fleet, 1, "after", "text");
     fleet.converge();
-    let parted = |fleet: &mut Fleet, at: usize| {
-        let mut commands = std::mem::take(&mut fleet.commands).into_iter();
-        commands.any(|said| matches!(said, (by, Command::RequireProtocol(_)) if by == at))
-    };
-    assert!(parted(&mut fleet, 0), "the first release would apply the rest as nothing");
     for at in 0..3 {
         assert_eq!(fleet.level(at), level::TEST_LEVEL);
         fleet.kill(at);
         fleet.start(at);
         fleet.settle();
         assert_eq!(fleet.level(at), level::TEST_LEVEL, "after a kill too");
-        assert!(parted(&mut fleet, at));
     }
     fleet.converge();
     assert_eq!(fleet.raise(1), Answer::Committed(raised), "asked again it says since when");
-}
-
-/// Nobody can want back what never worked for a cluster.
-#[test]
-fn a_new_cluster_goes_to_the_newest_level() {
-    for members in [1, 3] {
-        // Begun by the former version its way back stays open, whoever its nodes are by now.
-        for begun in [level::TEST_LEVEL, Level::FIRST] {
-            let mut fleet = Fleet::of(members, begun);
-            let all = 0..fleet.hosts.len();
-            for _ in 0..3 {
-                all.clone().for_each(|at| fleet.pass(at, ANSWER_MS));
-                fleet.settle();
-            }
-            all.clone().for_each(|at| fleet.put(at, level::TEST_LEVEL));
-            all.clone().for_each(|at| fleet.pass(at, 10_000));
-            fleet.settle();
-            assert_eq!(fleet.level(0), begun, "{members} members");
-            share(&mut fleet, 0, "first", "text");
-        }
-    }
-}
-
-/// Otherwise the cluster would keep the rules of the first release for good: no access lists, no snapshots.
-#[test]
-fn a_founder_that_stopped_before_it_raised_the_level_does_so_at_its_next_start() {
-    for end in [Fleet::stop, Fleet::kill] {
-        let mut fleet = Fleet::of(1, Level::FIRST);
-        end(&mut fleet, 0);
-        // The log has the opening entry of a former run, and none that raises the level.
-        let state = StateDir::open(fleet.hosts[0].state()).unwrap();
-        founding_mark::mark_founding(&state, level::TEST_LEVEL).unwrap();
-        fleet.hosts[0].newest = level::TEST_LEVEL;
-        fleet.start(0);
-        for _ in 0..3 {
-            fleet.settle();
-            fleet.pass(0, ANSWER_MS);
-        }
-        assert_eq!(fleet.level(0), level::TEST_LEVEL);
-        assert!(!founding_mark::exists(&state, level::TEST_LEVEL).unwrap());
-    }
 }
 
 /// Who was there when somebody looked may be another program by now.
@@ -189,9 +139,9 @@ fn who_does_not_know_the_new_level_stops_where_it_begins() {
     for at in 0..2 {
         fleet.put(at, level::TEST_LEVEL);
     }
-    fleet.put(1, Level::FIRST);
+    fleet.put(1, LEVEL);
     let change = Change { wall_ms: 1, ops: vec![Op::Raise(level::TEST_LEVEL)] };
-    let payload = Payload::Data(payload::encode(&change, Level::FIRST).unwrap());
+    let payload = Payload::Data(payload::encode(&change, LEVEL).unwrap());
     let Engine { me: origin, incarnation, ref outbound, .. } = *fleet.hosts[0].engine();
     let last_serial = outbound.last_serial;
     let serial = last_serial.next();
@@ -203,7 +153,7 @@ fn who_does_not_know_the_new_level_stops_where_it_begins() {
         payload,
     }));
     fleet.settle();
-    assert_eq!([fleet.level(0), fleet.level(1)], [level::TEST_LEVEL, Level::FIRST]);
+    assert_eq!([fleet.level(0), fleet.level(1)], [level::TEST_LEVEL, LEVEL]);
     let status = fleet.hosts[1].engine().store_status().unwrap();
     assert!(
         status.alarms[0].text.contains("needs Pickbox 0.250.0 or later"),

@@ -53,7 +53,7 @@ struct Site {
 impl Site {
     /// All hosts have `data` and `index` in generation 1, and cuts are on.
     fn new(hosts: u64) -> Self {
-        let mut fleet = Fleet::of(hosts, Level::UPKEEP);
+        let mut fleet = Fleet::new(hosts);
         fleet.converge();
         fs::create_dir(fleet.hosts[WRITER].path("app")).unwrap();
         for name in ["data", "index"] {

@@ -3,7 +3,6 @@
 use std::fs;
 
 use super::fleet::{Fleet, share};
-use crate::agreed::level::NEWEST;
 
 fn names(fleet: &Fleet, at: usize) -> Vec<String> {
     fleet.hosts[at].tree().into_keys().collect()
@@ -11,7 +10,7 @@ fn names(fleet: &Fleet, at: usize) -> Vec<String> {
 
 #[test]
 fn only_the_result_of_an_upgrade_and_its_saved_copies_are_sent() {
-    let mut fleet = Fleet::of(2, NEWEST);
+    let mut fleet = Fleet::new(2);
     share(&mut fleet, 0, "f", "old");
     let host = &fleet.hosts[0];
     fs::create_dir(host.path("d.dpkg-new")).unwrap();
@@ -32,7 +31,7 @@ fn only_the_result_of_an_upgrade_and_its_saved_copies_are_sent() {
 
 #[test]
 fn a_line_that_names_them_has_them_sent_and_those_of_the_cluster_stay_replicated() {
-    let mut fleet = Fleet::of(2, NEWEST);
+    let mut fleet = Fleet::new(2);
     share(&mut fleet, 0, ".pickboxignore", "!*\n");
     share(&mut fleet, 0, "a.dpkg-new", "one");
     assert_eq!(names(&fleet, 1), [".pickboxignore"]);
@@ -49,7 +48,7 @@ fn a_line_that_names_them_has_them_sent_and_those_of_the_cluster_stay_replicated
 
 #[test]
 fn a_deleted_directory_stays_only_as_long_as_its_work_files() {
-    let mut fleet = Fleet::of(2, NEWEST);
+    let mut fleet = Fleet::new(2);
     fs::create_dir(fleet.hosts[0].path("d")).unwrap();
     share(&mut fleet, 0, "d/f", "old");
     share(&mut fleet, 1, "d/f.dpkg-tmp", "old");
@@ -63,7 +62,7 @@ fn a_deleted_directory_stays_only_as_long_as_its_work_files() {
 
 #[test]
 fn a_name_of_rpm_is_sent_once_it_has_outlasted_any_installation() {
-    let mut fleet = Fleet::of(2, NEWEST);
+    let mut fleet = Fleet::new(2);
     fs::create_dir(fleet.hosts[0].path("d")).unwrap();
     fleet.converge();
     fs::create_dir(fleet.hosts[0].path("sales;20270104")).unwrap();

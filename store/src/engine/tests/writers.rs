@@ -4,7 +4,6 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use pickbox_fs::Folder;
-use pickbox_types::level::Level;
 use pickbox_types::observation::{Hint, Observation, Sighting};
 use pickbox_types::pattern::Pattern;
 use pickbox_types::requests::{Answer, Query};
@@ -18,7 +17,7 @@ use crate::engine::StateDir;
 
 /// Two hosts with the file `app/f`, whose writer is the first one.
 pub(super) fn app(text: &str) -> Fleet {
-    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     fleet.converge();
     fs::create_dir(fleet.hosts[0].path("app")).unwrap();
     share(&mut fleet, 0, "app/f", text);

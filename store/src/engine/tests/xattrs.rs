@@ -314,7 +314,7 @@ fn attributes_that_follow_new_entries_of_a_directory_are_not_sent_back() {
 /// An error interrupts the setting of attributes, they cannot be read then, and the node is killed before its next look.
 #[test]
 fn attributes_that_were_partly_set_before_a_kill_do_not_undo_newer_ones() {
-    let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
+    let mut fleet = Fleet::new(2);
     let set = |path: &std::path::Path, value: &[u8]| {
         setxattr(path, "user.a", value, XattrFlags::empty()).is_ok()
     };

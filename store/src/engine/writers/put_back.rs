@@ -14,6 +14,7 @@ use pickbox_types::sqlite::state::Programs;
 use pickbox_types::writers::{Fence, Reach};
 
 use super::set_aside::{Cause, KEPT_WHEN_CLOSED};
+use crate::engine::databases::side_files::side_files_of;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::sightings::LOOK_MS;
@@ -203,7 +204,7 @@ impl Engine {
         // Commits in a write-ahead log leave the time of their database alone, so they look like damage. A database that
         // may have side files is therefore set aside, or the repair would lose those commits.
         let has_side_files = Found::from(self.dir(row.parent))
-            .may_be(|dir| !self.side_files_of(dir, &row.name).is_empty());
+            .may_be(|dir| !side_files_of(dir, &row.name).is_empty());
         // In a lost turn, so does any commit that was synced by `fdatasync`.
         let body = row.seen.as_ref().and_then(|seen| seen.body.clone());
         let has_other_bytes = self.index.record(file)?.map(|record| record.body) != body;

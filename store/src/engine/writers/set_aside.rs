@@ -20,6 +20,7 @@ use pickbox_types::writers::Fence;
 use rustix::io::Errno;
 
 use crate::contents::live_file::copy;
+use crate::engine::databases::side_files::side_files_of;
 use crate::engine::disk::state_dir::DISCARDED;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
@@ -256,7 +257,7 @@ impl Engine {
         has_its_name()?;
         // The commits of a database may be in its side files. Only the shared memory (`-shm`) is left out: SQLite makes
         // it anew, and would share it with the live database otherwise.
-        let side_files = self.side_files_of(&from, &row.name);
+        let side_files = side_files_of(&from, &row.name);
         for side in side_files.iter().filter(|side| !side.as_bytes().ends_with(b"-shm")) {
             match keep(&from, side, &to, side) {
                 // It has gone since it was listed, so there is nothing to keep. If other errors were passed over too,

@@ -12,25 +12,20 @@ pub enum Readers {
     Possible,
     /// The admin has declared that there are none.
     DeclaredNone,
-    /// The host lacks the service, whose own hosts all declare that there are none. But the service is older than this
-    /// rule, so a backup or a web server there may rely on files that are replaced whole.
-    AwaitsConsent,
 }
 
 impl Readers {
     /// The readers on the host `node`.
     #[must_use]
-    pub fn on(node: &str, service: &ServiceRecord, has_current_defaults: bool) -> Self {
+    pub fn on(node: &str, service: &ServiceRecord) -> Self {
         let has_declared = |host: &String| service.without_readers.contains(host);
         if service.without_readers.contains(node) {
             Self::DeclaredNone
         } else if service.hosts.is_empty() || !service.hosts.keys().all(has_declared) {
             // This includes a host that has the service and has not declared it.
             Self::Possible
-        } else if has_current_defaults {
-            Self::DeclaredNone
         } else {
-            Self::AwaitsConsent
+            Self::DeclaredNone
         }
     }
 }
@@ -50,14 +45,13 @@ mod tests {
     #[test]
     fn a_host_without_the_service_follows_only_a_declaration_of_all_its_hosts() {
         let declared = service(&["a", "b"], &["a", "b"]);
-        assert_eq!(Readers::on("c", &declared, true), Readers::DeclaredNone);
-        assert_eq!(Readers::on("c", &declared, false), Readers::AwaitsConsent);
-        assert_eq!(Readers::on("b", &declared, false), Readers::DeclaredNone);
+        assert_eq!(Readers::on("c", &declared), Readers::DeclaredNone);
+        assert_eq!(Readers::on("b", &declared), Readers::DeclaredNone);
 
         let mixed = service(&["a", "b"], &["a"]);
-        assert_eq!(Readers::on("a", &mixed, true), Readers::DeclaredNone);
-        assert_eq!(Readers::on("b", &mixed, true), Readers::Possible);
-        assert_eq!(Readers::on("c", &mixed, true), Readers::Possible);
-        assert_eq!(Readers::on("c", &service(&[], &[]), true), Readers::Possible);
+        assert_eq!(Readers::on("a", &mixed), Readers::DeclaredNone);
+        assert_eq!(Readers::on("b", &mixed), Readers::Possible);
+        assert_eq!(Readers::on("c", &mixed), Readers::Possible);
+        assert_eq!(Readers::on("c", &service(&[], &[])), Readers::Possible);
     }
 }

@@ -39,7 +39,7 @@ impl Log {
         self.lock(&LockOp::Take { path: path(), ttl_ms: 1 });
         let assignment = Assignment::Writer(Writer { node: node.into(), lock: Some(self.token) });
         let rules = vec![Rule { pattern: Pattern::of_path(&path()).unwrap(), assignment }];
-        self.services.follow_rules(&rules.into(), self.wall_ms);
+        self.services.follow_rules(&rules.into(), Level::SAFETY, self.wall_ms);
     }
 
     fn run_for(&mut self, seconds: u64) {
@@ -256,7 +256,9 @@ fn attributes_that_a_service_has_left_behind_are_reported_until_the_admin_ends_t
     let finding = AttributeFinding::new([&b"security.NTACL"[..]], &path());
     let report = |log: &mut Log, node, is_found: bool, writer| {
         let finding = is_found.then_some(&finding);
-        log.services.report_attributes(&path(), node, finding, &rules(writer, &[])).unwrap();
+        log.services
+            .report_attributes(&path(), node, finding, &rules(writer, &[]), Level::SAFETY)
+            .unwrap();
     };
     let mut log = Log::default();
     log.claim("a");
@@ -277,10 +279,10 @@ fn attributes_that_a_service_has_left_behind_are_reported_until_the_admin_ends_t
     assert_eq!(nodes(&log), ["", "a"]);
     let exception = [("*", "attributes=drop"), ("/app/share", "attributes=report")];
     for partial in [&exception[..], &[("/app/cache", "attributes=drop")]] {
-        log.services.follow_rules(&rules("a", partial), 0);
+        log.services.follow_rules(&rules("a", partial), Level::SAFETY, 0);
         assert_eq!(nodes(&log), ["", "a"]);
     }
-    log.services.follow_rules(&rules("a", &[("/app", "attributes=drop")]), 0);
+    log.services.follow_rules(&rules("a", &[("/app", "attributes=drop")]), Level::SAFETY, 0);
     assert_eq!(nodes(&log), ["", ""]);
     // The report of a former writer can come late.
     report(&mut log, "b", true, "a");

@@ -94,7 +94,7 @@ impl World {
                 self.judge_write(open, *index, None)
             }
             (Query::Cat { path, index, .. }, Answer::Piece(piece)) => {
-                self.judge_cat((&path.to_string(), *index), open, piece)
+                self.judge_cat((&path.to_string(), *index), piece)
             }
             (
                 Query::File(FileQuery::Past(PastQuery::Content { content, .. })),
@@ -274,22 +274,9 @@ impl World {
         require(found == agreed, || format!("the log has {agreed:?}"))
     }
 
-    /// Without the exact past, the log has no record of renames: a path means the file that has it now.
-    fn judge_cat(
-        &mut self,
-        (path, index): (&str, Index),
-        open: &OpenRequest,
-        piece: &Piece,
-    ) -> Result<(), String> {
+    fn judge_cat(&mut self, (path, index): (&str, Index), piece: &Piece) -> Result<(), String> {
         let then = self.log.tree(length_at(index));
-        let is_there_since = |id| {
-            (length_at(index).min(open.length)..=self.log.len())
-                .any(|length| self.log.tree(length).get(path).is_some_and(|(it, _)| it == id))
-        };
-        let mut may_be = then.values().filter(|_| !self.conditions.is_upgraded);
-        let renamed = may_be
-            .find(|(id, body)| content_of(body) == piece.content.map(plain) && is_there_since(id));
-        let content = renamed.or(then.get(path)).and_then(|(_, body)| content_of(body));
+        let content = then.get(path).and_then(|(_, body)| content_of(body));
         self.judge_piece(piece, content)
     }
 
@@ -337,13 +324,6 @@ impl World {
         let mut old: BTreeSet<_> = (0..asked).flat_map(|length| contents_at(length, top)).collect();
         for present in (asked..=length).map(|length| contents_at(length, "")) {
             old.retain(|content| !present.contains(content));
-        }
-        if !self.conditions.is_upgraded {
-            // Before the exact past begins, only the last path of each version is known.
-            let all = (0..asked).flat_map(|length| self.log.tree(length));
-            for (_, (_, body)) in all.filter(|(path, _)| !is_within(path, top)) {
-                old.retain(|content| Some(*content) != content_of(body));
-            }
         }
         self.admin.forgotten.extend(old.into_iter().map(|content| (content, length)));
     }

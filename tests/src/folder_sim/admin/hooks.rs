@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use pickbox_types::alert_board::{BoardChange, SentAlert};
 use pickbox_types::hook_roster::HostHook;
 use pickbox_types::hook_status::{HookState, HookStatus, HookTrigger};
-use pickbox_types::level::Level;
 use pickbox_types::requests::Query;
 
 use super::draws::Drawer;
@@ -87,7 +86,7 @@ impl Drawer<'_> {
 impl World {
     /// At rest each host shows exactly the hooks that the roster has for it, and no fault has taken one out of that.
     pub(in crate::folder_sim) fn check_hooks(&mut self) -> Result<(), String> {
-        if !self.features.has(Feature::Hooks) || self.log.state().level() < Level::SERVICES {
+        if !self.features.has(Feature::Hooks) {
             return Ok(());
         }
         let roster = self.log.state().hook_roster();

@@ -122,7 +122,7 @@ impl World {
         is_disturbed: bool,
         job: impl FnOnce(&mut Session<'_>, &RelPath) -> Result<(), Ended>,
     ) -> Result<(), String> {
-        if self.admin.is_in_job || !self.conditions.is_upgraded {
+        if self.admin.is_in_job {
             return Ok(());
         }
         let path = Drawer { world: self, at }.common_path();

@@ -284,7 +284,7 @@ impl People {
     }
 
     fn change_list(&mut self, path: &str) -> Option<&'static str> {
-        if !self.lone.uses_lists || !matches!(self.kind(path)?, Kind::File | Kind::Directory) {
+        if !matches!(self.kind(path)?, Kind::File | Kind::Directory) {
             return None;
         }
         let change = AttributeChange::of_list_among(&mut self.random, self.accounts);

@@ -38,8 +38,7 @@ impl People {
         lines.extend(OTHERS.iter().filter(|_| below.is_some()));
         let count = self.random.below(3);
         let rules: String = (0..count).filter_map(|_| self.random.pick(&lines)).collect();
-        // Older levels keep ignored directories in the log, and a move into one may never end.
-        let spares_directories = !self.is_upgraded || self.random.per_mille(500);
+        let spares_directories = self.random.per_mille(500);
         let is_kept = |line: &&str| spares_directories || !line.starts_with('!');
         let rules: String = rules.split_inclusive('\n').filter(is_kept).collect();
         if rules.is_empty() {

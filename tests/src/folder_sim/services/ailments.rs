@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use pickbox_supervisor::machine::Time;
-use pickbox_types::level::Level;
 use pickbox_types::requests::Query;
 use pickbox_types::services::{
     Fingerprint, HostTrouble, Maintenance, MaintenanceStep, ServiceAction, ServiceChange,
@@ -129,9 +128,6 @@ fn hang(site: &mut Site<'_>, Target { is_alone, .. }: Target) -> Result<(), Stri
 
 /// The service is left alone until the time is over, and is then restarted as usual. A host that fails meanwhile loses it.
 fn maintain(site: &mut Site<'_>, target: Target) -> Result<(), String> {
-    if site.world.log.state().level() < Level::UPKEEP {
-        return hang(site, target);
-    }
     let (before, ordered_at) = (site.started(), site.world.now());
     let step = MaintenanceStep::Begin(MAINTENANCE.as_secs() * 1_000);
     site.order(ServiceAction::Maintain(step))?;

@@ -98,7 +98,7 @@ impl Driver {
             is_told_to_stop: self.system.is_terminated.get(),
             is_terminated: self.system.is_terminated.get(),
             record: self.listed.as_ref().map(|it| it.record.clone()),
-            details: self.listed.as_ref().filter(|_| self.has_care).map(|it| it.details.clone()),
+            details: self.listed.as_ref().map_or_default(|it| it.details.clone()),
             maintenance: self.listed.as_ref().and_then(|it| it.maintenance),
             health,
             progress: self.job.progress(),

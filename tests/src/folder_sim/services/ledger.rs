@@ -8,7 +8,6 @@ use std::time::Duration;
 use pickbox_raft_core::ids::Index;
 use pickbox_supervisor::machine::Time;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::level::Level;
 use pickbox_types::problem_kind::ProblemKind;
 use pickbox_types::services::{HostTrouble, TurnEnd};
 
@@ -27,11 +26,9 @@ const OTHER_HOST: &str = "judged: a service finds all writes on another host";
 const CRASHED: &str = "excused: a service lacks writes of a host that crashed";
 const ABSENT: &str = "excused: a service lacks writes of a host that the majority lost";
 const OVERDUE: &str = "excused: a service lacks writes that were awaited for 90 s";
-const NO_RECORD: &str = "excused: a service lacks writes at level 9";
 const REPORTED: &str = "judged: a write that a takeover has lost is set aside, with a problem";
 /// What a run counts of this.
-pub(super) const KINDS: [&str; 7] =
-    [SAME_HOST, OTHER_HOST, REPORTED, CRASHED, ABSENT, OVERDUE, NO_RECORD];
+pub(super) const KINDS: [&str; 6] = [SAME_HOST, OTHER_HOST, REPORTED, CRASHED, ABSENT, OVERDUE];
 
 /// How long the standbys wait for a living writer, as the manual states it.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -186,9 +183,7 @@ impl Ledger {
     }
 
     fn excuse_for_takeover(&self, world: &World, network: &Network) -> Option<&'static str> {
-        if world.log.state().level() < Level::SERVICES {
-            Some(NO_RECORD)
-        } else if world.service_record()?.turns.last()?.end == Some(TurnEnd::Moved) {
+        if world.service_record()?.turns.last()?.end == Some(TurnEnd::Moved) {
             None
         } else if network.went_on_without(self.host, world.now()) {
             Some(ABSENT)

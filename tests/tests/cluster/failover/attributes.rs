@@ -108,7 +108,7 @@ fn the_problem_outlasts_a_move_and_restarts_until_the_admin_ends_it() {
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
-fn an_older_service_gets_a_notice_also_for_files_that_were_there_at_the_start_of_its_daemon() {
+fn attributes_are_reported_also_for_files_that_were_there_before_the_service() {
     if lacks(&[ROOT]) {
         return;
     }
@@ -116,17 +116,10 @@ fn an_older_service_gets_a_notice_also_for_files_that_were_there_at_the_start_of
     std::fs::create_dir(cluster.path(0, "app")).unwrap();
     std::fs::write(cluster.path(0, "app/payroll"), "figures").unwrap();
     set(&cluster, 0, "app/payroll", NTACL);
-    cluster.assert_prints(0, &["rule", "set", "/app", "defaults=0.6"], 0, &[]);
     let owner = serve(&cluster, 0);
-    let has_notice =
-        |it: &Cluster| it.status(0).is_some_and(|it| it.notices.concat().contains(NTACL));
-    cluster.await_that("the notice", has_notice);
+    await_problem(&cluster, &[NTACL]);
     cluster.terminate(0);
     cluster.restart(0);
-    cluster.await_that("the notice after the restart", has_notice);
-    assert_eq!(problems(&cluster, 0), []);
-    cluster.assert_prints(0, &["rule", "unset", "/app", "defaults"], 0, &[]);
     await_problem(&cluster, &[NTACL]);
-    assert!(!has_notice(&cluster));
     stop(owner);
 }

@@ -4,15 +4,10 @@ use std::fs;
 
 use pickbox_tests::cluster::Cluster;
 use pickbox_tests::needs::lacks;
-use pickbox_types::cuts::CutMode;
 
 use super::pinned::{serve, work};
 use super::services::{await_service, own, stop};
 use crate::locks::{finish, start};
-
-fn cut_mode(cluster: &Cluster) -> Option<CutMode> {
-    cluster.status(0)?.writers.pop()?.cut_mode()
-}
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
@@ -45,7 +40,7 @@ fn no_row_of_a_program_outside_the_service_lacks_its_file() {
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
-fn a_rule_that_cuts_override_is_a_problem_and_holds_again_without_them() {
+fn a_rule_that_cuts_override_is_a_problem() {
     let cluster = Cluster::start(3);
     let has_problem = |cluster: &Cluster| cluster.pickbox(1, &["status"]).0.contains("open=skip");
     let owner = serve(&cluster, 0);
@@ -68,17 +63,7 @@ fn a_rule_that_cuts_override_is_a_problem_and_holds_again_without_them() {
         "(echo half; exec sleep 600) >a.iso & until [ -s a.iso ]; do sleep 0.05; done",
     );
     cluster.await_that("the problem", has_problem);
-    cluster.assert_prints(0, &["rule", "set", "/app", "defaults=0.4"], 0, &[]);
-    cluster.await_that("single files", |it| cut_mode(it) == Some(CutMode::Off) && !has_problem(it));
     await_service(&cluster, "node1", &["node2"]);
     stop(standby);
-    cluster.assert_prints(
-        0,
-        &["wait", "--all", "--hooks"],
-        0,
-        &["warning", "neither runs nor stands by"],
-    );
-    cluster.assert_prints(0, &["rule", "unset", "/app", "defaults"], 0, &[]);
-    cluster.await_that("cuts", |it| cut_mode(it) == Some(CutMode::On));
     stop(owner);
 }

@@ -129,7 +129,7 @@ fn a_standby_writes_in_place_and_every_recent_cut_can_be_read() {
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
-fn a_host_without_the_service_writes_in_place_unless_the_service_is_older_than_that() {
+fn a_host_without_the_service_writes_in_place() {
     let mut site = Site::start(&[]);
     let keeps_inode = |site: &mut Site| {
         let inode = |site: &Site| fs::metadata(site.cluster.path(2, TABLE)).unwrap().ino();
@@ -140,16 +140,9 @@ fn a_host_without_the_service_writes_in_place_unless_the_service_is_older_than_t
         assert!(site.cluster.read(2, TABLE) == Some(table));
         inode(site) == before
     };
-    let advice = "pickbox rule unset /app defaults";
     assert!(keeps_inode(&mut site));
-    assert!(!site.cluster.pickbox(2, &["status"]).0.contains(advice));
-
-    site.cluster.assert_prints(0, &["rule", "set", "/app", "defaults=0.6"], 0, &[]);
-    assert!(!keeps_inode(&mut site));
-    site.cluster.await_that("the notice", |it| it.pickbox(2, &["status"]).0.contains(advice));
-
-    site.cluster.assert_prints(2, &["rule", "unset", "/app", "defaults"], 0, &[]);
-    assert!(keeps_inode(&mut site));
+    let former = ["rule", "set", "/app", "defaults=0.6"];
+    site.cluster.assert_prints(0, &former, 1, &["behaviour of an earlier release"]);
     site.end();
 }
 

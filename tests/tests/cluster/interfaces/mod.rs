@@ -9,7 +9,6 @@ mod columns;
 mod commands;
 mod defaults;
 mod fields;
-mod library;
 mod lists;
 mod services;
 
@@ -19,7 +18,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use pickbox_admin::ClusterVerdict;
+use pickbox_admin::{ClusterVerdict, Code};
 use pickbox_tests::cluster::{Cluster, daemon_program, free};
 use rustix::process::geteuid;
 use serde_json::Value;
@@ -30,6 +29,13 @@ use lists::{List, must_be_none};
 
 /// Files whose deletion is held.
 const HELD_COUNT: usize = 8;
+
+#[test]
+fn codes_of_errors_are_called_as_in_a_release() {
+    for word in List::read("codes.txt").lines() {
+        assert_eq!(Code::from_word(word).map(|code| code.to_string()).as_ref(), Some(word));
+    }
+}
 
 #[test]
 fn command_lines_of_a_release_are_understood() {

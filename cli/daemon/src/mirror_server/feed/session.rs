@@ -10,10 +10,9 @@ use pickbox_admin::mirror::{
 use pickbox_raft_core::ids::Index;
 use pickbox_support::clock;
 use pickbox_types::name::RelPath;
-use pickbox_types::past::{ChangeOrder, ChangeQuery, PastEntry, TreeQuery};
+use pickbox_types::past::{ChangeOrder, ChangeQuery, TreeQuery};
 use pickbox_types::record::Body;
 use pickbox_types::rules::{RuleSet, SendOrder};
-use pickbox_types::time::Time;
 
 use super::border::{self, Guest};
 use super::journal::Journal;
@@ -126,15 +125,6 @@ impl<'a> FeedSession<'a> {
         }
     }
 
-    /// An entry as this mirror gets it. One of 0.3.0 would tell its hooks of each new time of a directory.
-    fn shown(&self, path: &RelPath, entry: &PastEntry) -> Option<ListedEntry> {
-        let mut shown = border::shown(self.guest.directory, path, entry)?;
-        if shown.body == Body::Directory && self.run.is_none() {
-            shown.attributes.mtime = Time::default();
-        }
-        Some(shown)
-    }
-
     /// The step from the tree that the mirror has to the newest one.
     pub(super) fn next(
         &mut self,
@@ -189,7 +179,10 @@ impl<'a> FeedSession<'a> {
         loop {
             let query = TreeQuery { path: path.clone(), index, depth, after: after.take() };
             let page = self.reader.tree(query, pulse)?;
-            let shown = page.entries.iter().filter_map(|(path, it)| self.shown(path, it));
+            let shown = page
+                .entries
+                .iter()
+                .filter_map(|(path, it)| border::shown(self.guest.directory, path, it));
             entries.extend(shown);
             // The engine's cursor may be a name that a directory had while it was outside. So the mirror's cursor is
             // the last entry, and a page without one is skipped.
@@ -256,6 +249,9 @@ impl<'a> FeedSession<'a> {
         let Some(path) = border::in_folder(directory, path) else { return Ok(None) };
         let query = TreeQuery { path, index, depth: Depth::Zero, after: None };
         let page = self.reader.tree(query, pulse)?;
-        Ok(page.entries.first().and_then(|(path, entry)| self.shown(path, entry)))
+        Ok(page
+            .entries
+            .first()
+            .and_then(|(path, entry)| border::shown(self.guest.directory, path, entry)))
     }
 }

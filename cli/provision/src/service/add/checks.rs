@@ -16,7 +16,6 @@ use pickbox_supervisor::addresses::link_warnings;
 use pickbox_supervisor::engines::Container;
 use pickbox_support::terminal::shell_path;
 use pickbox_types::ignored::is_own;
-use pickbox_types::level::Level;
 use pickbox_types::node_status::DiskSpace;
 use pickbox_types::services::{
     ATTRIBUTE_NAMES_MAX, ServiceOrder, ServiceRecord, accepting_command,
@@ -221,13 +220,6 @@ impl Addition {
 
     fn check_cluster(&self) -> Result<(), CliError> {
         let me = &self.status.node_id;
-        if self.level().is_some_and(|it| it < Level::SERVICES) {
-            return refuse("The cluster cannot add services until its upgrade is finished. Upgrade all hosts, then run `pickbox finish-upgrade`.".to_owned());
-        }
-        if !self.note.layout.parts.is_empty() && self.level().is_some_and(|it| it < Level::DEFAULTS)
-        {
-            return refuse("A service can have only one unit and one directory until the upgrade is finished. Upgrade all hosts, then run `pickbox finish-upgrade`.".to_owned());
-        }
         let problem = self.status.reasons.iter().find(|it| it.bars_takeover_by(me));
         problem.map_or(Ok(()), |it| {
             refuse(format!("This host cannot run a service now: {}.", it.text))
@@ -329,17 +321,11 @@ impl Addition {
         if survey.attributes.len() > ATTRIBUTE_NAMES_MAX {
             list += ", and others";
         }
-        // The rule does not exist until the upgrade is finished.
-        let acceptance = if self.level().is_none_or(|it| it >= Level::UPKEEP) {
-            let command = accepting_command(&self.note.directory);
-            let folder = shell_path(&self.note.folder);
-            format!(", or accept their loss with `{command} --folder {folder}`")
-        } else {
-            String::new()
-        };
+        let command = accepting_command(&self.note.directory);
+        let folder = shell_path(&self.note.folder);
         Some(format!(
             "these extended attributes are not replicated, so a move or takeover drops them: {list}. Remove them and \
-             keep the service from setting them{acceptance}."
+             keep the service from setting them, or accept their loss with `{command} --folder {folder}`."
         ))
     }
 

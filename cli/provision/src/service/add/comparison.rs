@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use pickbox_base::exit::CliError;
 use pickbox_supervisor::settings::Comparison;
 use pickbox_support::terminal::shell_word;
-use pickbox_types::level::Level;
 
 use super::Addition;
 
@@ -48,13 +47,6 @@ pub(super) fn checked(
 impl Addition {
     /// Adds to what this host's note says of the comparison.
     pub(super) fn compare_with(&mut self, given: &Comparison) -> Result<(), CliError> {
-        if given.must_match && self.level().is_some_and(|it| it < Level::UPKEEP) {
-            return Err(CliError::Cluster(
-                "The cluster still uses the format of an earlier version, which compares no settings. Upgrade all \
-                 hosts and run `pickbox finish-upgrade`, or leave out --settings-must-match."
-                    .to_owned(),
-            ));
-        }
         let all = self.note.comparison.with(given);
         self.note.comparison = checked(&all, &self.note.layout.parts.settings)?;
         Ok(())

@@ -31,7 +31,6 @@ use pickbox_supervisor::ServiceUnits;
 use pickbox_supervisor::addresses::ServiceAddress;
 use pickbox_supervisor::flags::{check_command, checked_ttl, max_pause};
 use pickbox_supervisor::settings::Comparison;
-use pickbox_types::level::Level;
 use pickbox_types::services::{ServiceAction, ServiceOrder, ServiceParts, ServiceRecord};
 
 use self::placement::Placement;
@@ -254,12 +253,6 @@ impl Addition {
             is_folder_chosen: false,
             timeout,
         })
-    }
-
-    /// The level of the cluster, if this host's node has told it.
-    fn level(&self) -> Option<Level> {
-        let own = self.status.nodes.iter().find(|it| it.node_id == self.status.node_id)?;
-        Some(own.vitals.as_ref()?.rules.level)
     }
 
     fn daemon_uid(&self) -> u32 {

@@ -5,9 +5,7 @@ use std::time::Duration;
 use pickbox_base::exit::CliError;
 use pickbox_base::text::duration::seconds;
 use pickbox_supervisor::addresses::{AddressClaim, link_trouble};
-use pickbox_supervisor::flags::needs_upgrade;
 use pickbox_supervisor::{ServiceUnit, Trial};
-use pickbox_types::level::Level;
 use pickbox_types::services::{ServiceAction, ServiceOrder};
 
 use super::{Addition, PATIENCE, Role, trial};
@@ -31,8 +29,6 @@ impl Addition {
         let (reach, name) = (self.reach(), &self.note.units.name);
         if reach == Reach::default() {
             return Ok(Vec::new());
-        } else if self.level().is_some_and(|it| it < Level::DEFAULTS) {
-            return Err(needs_upgrade());
         }
         let ttl =
             settings::option_values(&self.settings, "--ttl").pop().and_then(|it| seconds(&it).ok());

@@ -13,16 +13,12 @@ use pickbox_types::services::{ServiceAction, ServiceOrder, ServiceRecord};
 
 use super::course::{Contact, Course, Intent, Sight};
 use super::words;
-use crate::service::control::after;
 use crate::service::local::data::{self, Staging};
 use crate::service::local::node::LocalNode;
 use crate::service::local::note::{Note, Stage, sync_units};
 use crate::service::local::survey::Survey;
 use crate::service::local::{mounts, settings};
 use crate::service::lookup::FoundService;
-
-/// A little longer than the ticket of a standby outlasts its supervisor.
-const TICKET_END: Duration = Duration::from_secs(70);
 
 impl Sight {
     pub(super) fn of(node: &LocalNode, directory: &RelPath) -> Self {
@@ -162,7 +158,7 @@ impl Removal {
     }
 
     /// Has the cluster stop the service and give it up. If its data cannot be copied, it runs as before.
-    fn take_back(&mut self, intent: Intent) -> Result<(), CliError> {
+    fn take_back(&mut self) -> Result<(), CliError> {
         let node = self.node.clone().ok_or_else(|| self.changed_meanwhile())?;
         let service = node.service(&self.note.directory)?;
         // The record keeps supervisors idle only for as long as it lists a host.
@@ -170,9 +166,6 @@ impl Removal {
             name: Some(self.note.units.name.clone()),
             trouble: None,
         })?;
-        if intent != Intent::Force {
-            require_listed_standbys(&service)?;
-        }
         if let Err(error) = self.stop_and_copy(&node, &service) {
             if service.record.order.bar().is_none() {
                 // The first error says more.
@@ -285,7 +278,7 @@ impl Procedure for Removal {
             Step::Release(Course::Forget | Course::Refuse, _) => Ok(()),
             Step::Release(Course::Resume | Course::Finish, _) => self.note.reach(Stage::Returning),
             Step::Release(Course::Leave, intent) => self.leave(intent),
-            Step::Release(Course::TakeBack, intent) => self.take_back(intent),
+            Step::Release(Course::TakeBack, _) => self.take_back(),
             Step::Release(Course::Seize, _) => self.copy_alone(Stage::Returning),
             Step::Release(Course::Park, _) => self.copy_alone(Stage::Parking),
             Step::Dismantle => self.dismantle(),
@@ -297,18 +290,4 @@ impl Procedure for Removal {
     fn recover(&mut self, _: &Step, error: CliError, _: &mut Transcript) -> CliError {
         error
     }
-}
-
-/// A supervisor of 0.4.0 is not in the record, so it would start the service again when that is gone.
-fn require_listed_standbys(service: &FoundService) -> Result<(), CliError> {
-    let mut unlisted = None;
-    service.watch(after(TICKET_END), |record| {
-        unlisted = service.standbys()?.into_iter().find(|it| !record.hosts.contains_key(it));
-        Ok(unlisted.is_none())
-    })?;
-    unlisted.map_or(Ok(()), |standby| {
-        Err(CliError::Cluster(format!(
-            "The supervisor on {standby} takes no orders, and would start a second service. Remove the service there first."
-        )))
-    })
 }

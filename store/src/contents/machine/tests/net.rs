@@ -12,7 +12,7 @@ use pickbox_types::time::Time;
 use crate::contents::machine::{
     Action, Done, Durability, Input, Machine, PullFailure, PullKey, Transit, UNSENT_ENDS_MAX,
 };
-use crate::contents::message::{Dialect, Message, SmallItem, Source};
+use crate::contents::message::{Message, SmallItem, Source};
 use crate::contents::{
     ContentCommand, ContentEvent, CutCopy, EndedOffer, OfferRequest, OfferedFile, PIECE_BYTES_U64,
     Quorum, Reading, Ticket, WINDOW_PIECES,
@@ -303,10 +303,8 @@ impl Net {
         if a != b && !self.is_connected(a, b) {
             self.wires.insert((a, b), VecDeque::new());
             self.wires.insert((b, a), VecDeque::new());
-            // Node 5 has the first version.
-            let dialect = if a.max(b) == node(5) { Dialect::WholeFiles } else { Dialect::Chunks };
-            self.input(a, Input::Up(b, dialect));
-            self.input(b, Input::Up(a, dialect));
+            self.input(a, Input::Up(b));
+            self.input(b, Input::Up(a));
         }
     }
 

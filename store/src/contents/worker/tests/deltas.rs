@@ -64,18 +64,6 @@ fn a_former_version_that_the_index_lacks_is_listed_first() {
 }
 
 #[test]
-fn a_node_of_the_first_version_gets_whole_files_and_the_others_chunks() {
-    let (mut cluster, text) = (Cluster::new(2), b"a line of text\n".repeat(100_000));
-    cluster.net().first_version = Some(3);
-    cluster.start(3);
-    for file in ["f", "copy"] {
-        let sent = cluster.share(1, file, &text);
-        assert!((text.len()..text.len() + 10_000).contains(&sent), "{sent}");
-    }
-    assert!(cluster.share(3, "from the old one", &text) > 2 * text.len());
-}
-
-#[test]
 fn a_fetch_takes_pieces_from_all_that_have_it() {
     let (mut cluster, data) = (Cluster::new(4), noise(1, 12 * MIB));
     for id in [1, 2] {

@@ -22,7 +22,6 @@ use tempfile::TempDir;
 
 use crate::contents::chunk_index::ChunkIndex;
 use crate::contents::history::HistoryStore;
-use crate::contents::message::{Dialect, VERSION};
 use crate::contents::staging::recover;
 use crate::contents::wire::Wire;
 use crate::contents::worker::{ContentParts, ContentWorker, TurnResult};
@@ -48,8 +47,6 @@ pub(super) struct Net {
     /// How often a thread for the connections would have been woken.
     pub(super) flushes: usize,
     pub(super) fault: Option<FrameFault>,
-    /// The node that speaks as version 0.1.0.
-    pub(super) first_version: Option<u64>,
 }
 
 /// Sends to the inboxes of the running workers.
@@ -63,20 +60,11 @@ impl Wire for Channels {
         self.net.lock().unwrap().flushes += 1;
     }
 
-    fn dialect(&self, of: NodeId) -> Dialect {
-        let old = self.net.lock().unwrap().first_version.map(node);
-        if old == Some(of) || old == Some(self.me) { Dialect::WholeFiles } else { Dialect::Patches }
-    }
-
     fn room(&self, to: NodeId) -> Result<(), BulkError> {
         self.net.lock().unwrap().inboxes.get(&to).map(|_| ()).ok_or(BulkError::Unreachable)
     }
 
     fn send(&self, to: NodeId, bytes: Vec<u8>) -> Result<(), BulkError> {
-        assert!(
-            self.dialect(to) == Dialect::Patches || matches!(bytes[..], [VERSION, 0..=12, ..]),
-            "as released"
-        );
         let mut net = self.net.lock().unwrap();
         let inbox = net.inboxes.get(&to).ok_or(BulkError::Unreachable)?.clone();
         let window = usize::try_from(WINDOW_PIECES).unwrap();

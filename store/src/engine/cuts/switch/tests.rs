@@ -9,12 +9,10 @@ prop_compose! {
         logged in prop::sample::select(vec![CutMode::Off, CutMode::On, CutMode::Failed]),
         can_pause in any::<Option<bool>>(),
         [is_cutting, has_had_cuts, has_turn_ended, is_whole, is_adopting] in any::<[bool; 5]>(),
-        has_former_defaults in prop::bool::weighted(0.1),
     ) -> Standing {
         Standing {
             logged,
             is_cutting: is_cutting && logged == CutMode::On,
-            has_former_defaults,
             can_pause,
             has_had_cuts,
             has_turn_ended,
@@ -62,7 +60,6 @@ proptest! {
                 Some(SwitchOrder::Report(CutMode::On)) => {
                     prop_assert!(noted_at.take().is_some_and(|it| it < checkpoints));
                     prop_assert!(standing.is_whole && !standing.is_adopting);
-                    prop_assert!(!standing.has_former_defaults);
                 }
                 _ => {}
             }
@@ -84,7 +81,7 @@ proptest! {
     #[test]
     fn a_service_that_has_had_cuts_keeps_them_when_it_cannot_be_paused(mut standing in any_standing()) {
         (standing.logged, standing.is_cutting) = (CutMode::On, true);
-        (standing.has_had_cuts, standing.has_former_defaults) = (true, false);
+        standing.has_had_cuts = true;
         prop_assert_eq!(settle(&mut Switch::default(), &mut standing), []);
     }
 
@@ -101,7 +98,7 @@ proptest! {
     #[test]
     fn a_fallback_lasts_for_its_time(mut standing in any_standing(), until_ms in 2_000..50_000_u64) {
         (standing.logged, standing.is_cutting, standing.is_whole) = (CutMode::On, true, true);
-        (standing.has_former_defaults, standing.is_adopting) = (false, false);
+        standing.is_adopting = false;
         standing.has_had_cuts = true;
         let mut switch = Switch::default();
         switch.fall_back(until_ms, RelPath::root());

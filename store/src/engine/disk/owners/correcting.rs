@@ -20,6 +20,7 @@ use super::Owners;
 use super::backlog::Delay;
 use super::census::AccountUse;
 use super::verdicts::Verdict;
+use crate::engine::databases::side_files::side_files_of;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::row_view::is_unchanged;
@@ -250,40 +251,10 @@ impl Engine {
         }
         if ids != before.ids() {
             // The side files come first: once the database has its new owner, a repeated attempt would skip them.
-            self.correct_side_files(&dir, &row.name, &before, ids)?;
+            correct_side_files(&dir, &row.name, &before, ids)?;
             stat = dir.change_owner(&row.name, &stat, ids)?;
         }
         Ok([before, stat])
-    }
-
-    /// Gives the side files of a SQLite database (`-wal`, `-shm`, `-journal`) its new owner. SQLite cannot write
-    /// without them, and they have no rows through which they would be corrected.
-    fn correct_side_files(
-        &self,
-        dir: &Dir,
-        name: &Name,
-        database: &Stat,
-        wanted: Ids,
-    ) -> Result<(), FolderError> {
-        if !may_be_database(database) {
-            return Ok(());
-        }
-        for name in self.side_files_of(dir, name) {
-            let stat = dir.stat(&name)?;
-            let mut ids = stat.ids();
-            for kind in AccountKind::ALL {
-                // Only a number that the side file shares with the database stands for the same account.
-                if ids.get(kind) == database.ids().get(kind) {
-                    ids.set(kind, wanted.get(kind));
-                }
-            }
-            // A user could put a link at this name that leads to any file of root, and must not be given that file.
-            // The kind excludes a symlink, and `nlink` a hard link.
-            if ids != stat.ids() && stat.kind == Kind::File && stat.nlink == 1 {
-                dir.change_owner(&name, &stat, ids)?;
-            }
-        }
-        Ok(())
     }
 
     /// Gives the ACL entries of a file the present numbers of their accounts. Returns the file's new metadata.
@@ -330,4 +301,33 @@ impl Engine {
         let lists = Lists { access: access.map(&mut here), default: default.map(here) };
         Ok(dir.change_lists(name, &stat, mode, &lists)?)
     }
+}
+
+/// Gives the side files of a SQLite database (`-wal`, `-shm`, `-journal`) its new owner. SQLite cannot write
+/// without them, and they have no rows through which they would be corrected.
+fn correct_side_files(
+    dir: &Dir,
+    name: &Name,
+    database: &Stat,
+    wanted: Ids,
+) -> Result<(), FolderError> {
+    if !may_be_database(database) {
+        return Ok(());
+    }
+    for name in side_files_of(dir, name) {
+        let stat = dir.stat(&name)?;
+        let mut ids = stat.ids();
+        for kind in AccountKind::ALL {
+            // Only a number that the side file shares with the database stands for the same account.
+            if ids.get(kind) == database.ids().get(kind) {
+                ids.set(kind, wanted.get(kind));
+            }
+        }
+        // A user could put a link at this name that leads to any file of root, and must not be given that file.
+        // The kind excludes a symlink, and `nlink` a hard link.
+        if ids != stat.ids() && stat.kind == Kind::File && stat.nlink == 1 {
+            dir.change_owner(&name, &stat, ids)?;
+        }
+    }
+    Ok(())
 }

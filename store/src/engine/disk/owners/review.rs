@@ -8,7 +8,6 @@
 //! account that gets it later.
 
 use pickbox_fs::{AccountUnknown, FolderError, LocalAccount, Properties, UNFINISHED_FILE};
-use pickbox_types::level::Level;
 use pickbox_types::name::Name;
 use pickbox_types::owner::{Account, AccountKind};
 
@@ -139,11 +138,8 @@ impl Engine {
         let Owners { accounts, stand_ins, .. } = &mut self.disk.owners;
         match used {
             AccountUse::Listed { kind, who } => {
-                // `note_listed` says whether entries on the disk may be absent or have a former number. Before
-                // `Level::RULES` they are not corrected: a list that is left without a named user or group is read as
-                // no list, and would be sent as its removal.
-                let is_wrong = stand_ins.note_listed(*kind, who, accounts)?
-                    && self.index.level() >= Level::RULES;
+                // `note_listed` says whether entries on the disk may be absent or have a former number.
+                let is_wrong = stand_ins.note_listed(*kind, who, accounts)?;
                 let local = accounts.local_principal(*kind, who)?;
                 let mut holder = None;
                 // The entries of a missing account keep their number, which another account may have by now. That

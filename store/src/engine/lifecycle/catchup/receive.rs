@@ -181,8 +181,6 @@ impl Engine {
         self.out.push_back(Outgoing::Log(Command::StateInstalled { at, members, runs }));
         // A client that follows the list of changes must be told of the gap, or it would miss the skipped ones.
         self.forget_changes()?;
-        // The level may have risen. Nodes of the first release are then shut out, since they would skip entries.
-        self.require_current_protocol();
         // After a power outage, the rows may not know versions that this node has sent. A later edit of such a file
         // would conflict with the node's own version.
         self.note_own_writes_of_state(before)?;
@@ -201,6 +199,11 @@ impl Engine {
             }
             return self.compare_all();
         }
+        // The state may include the raise that this node has proposed.
+        if self.has_opened() {
+            self.land_in_state()?;
+            return self.go_live_if_allowed();
+        }
         // The state may contain the entry that opens this run: then no other one follows.
         let open = self.index.sessions().get(self.me).map(|session| session.incarnation);
         // If it does not, the node goes on replaying: a proposal of the former run may still be committed.
@@ -214,7 +217,8 @@ impl Engine {
             // After a kill, no entry would tell it again.
             self.index.checkpoint()?;
         }
-        self.open_run()
+        self.open_run();
+        self.go_live_if_allowed()
     }
 
     /// The line of STATUS when the state of another node is refused.

@@ -8,10 +8,8 @@
 //! A part that cannot be listed is a *gap*, and is searched again later. The search also notes the former path as the
 //! *home* of the ignored entries: a directory that takes that path may get them.
 //!
-//! The cluster's *level* says which features all of its nodes have. Until it is raised, a node must act like the older
-//! versions, or hosts would treat the same change differently. `protects_ignored` holds from the level that brings
-//! pins, and `untracks` from the one at which ignored files leave the log's tree. `certainly_by` counts only real
-//! lines, while `by` also matches everything below an ignore file that is still being fetched.
+//! `certainly_by` counts only real lines, while `by` also matches everything below an ignore file that is still being
+//! fetched.
 
 use std::sync::Arc;
 
@@ -137,7 +135,7 @@ impl Engine {
         new: Option<&Placed>,
     ) -> Result<Option<MovedBy>, Fatal> {
         // Without any ignore file, pin or gap, nothing is ignored that a move could release.
-        if self.sightings.ignoring.is_empty() || !self.protects_ignored() {
+        if self.sightings.ignoring.is_empty() {
             return Ok(None);
         }
         let old = self.tables()?.shared(id)?;
@@ -428,10 +426,8 @@ impl Engine {
         // By how many of the directory's former paths the entry is judged, the last one first.
         let path_count = match own_row {
             // A line matched it, but its record has not left the tree yet. So it is simply replicated again, with any
-            // edit made meanwhile. With a pin it would stay there as a record that this host never changes. At earlier
-            // levels an ignored record never leaves the tree, so the file needs a pin like any other to keep its local
-            // contents private.
-            Some(row) if self.untracks() && self.is_logged(&row)? => 0,
+            // edit made meanwhile. With a pin it would stay there as a record that this host never changes.
+            Some(row) if self.is_logged(&row)? => 0,
             // A file with a row may have been created since an earlier move. The rules for those earlier paths never
             // applied to it, and would keep back an ordinary file.
             Some(_) => 1,
@@ -552,9 +548,6 @@ impl Engine {
             return Ok(());
         };
         let Some(id) = self.row_of_directory(key)? else { return Ok(()) };
-        if !self.protects_ignored() {
-            return Ok(());
-        }
         self.refresh_rules()?;
         // The rules of that time are not stored, but the present ones do. The ignore files above the former path are
         // still there. Those inside the directory have moved with it, so their files have lost no line.

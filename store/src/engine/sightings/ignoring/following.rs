@@ -26,6 +26,7 @@ use pickbox_types::stat::{Kind, Stat};
 
 use crate::agreed::Touched;
 use crate::contents::file_hash::hash_file;
+use crate::engine::databases::side_files::side_files_of;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::sightings::ignoring::copies::{self, BYTES_MAX, Readers};
@@ -85,7 +86,6 @@ impl Engine {
     ) -> Result<(), Fatal> {
         if let Some((id, row)) = self.row_at(parent, name)?
             && row.base.is_none()
-            && self.untracks()
         {
             self.sightings.ignoring.arrivals.note_row(id);
         }
@@ -131,10 +131,6 @@ impl Engine {
         source: LocalId,
         target: LocalId,
     ) -> Result<Vec<RelPath>, Fatal> {
-        if !self.untracks() {
-            // At earlier levels there is no rule `follow`, and all entries follow.
-            return Ok(home.entries.clone());
-        }
         let is_renamed = self.came_by_rename(target)?;
         let mut all = Vec::new();
         let mut done = BTreeSet::new();
@@ -217,7 +213,7 @@ impl Engine {
         SideFile::parse_name(name).is_some()
             || Found::from(self.dir(*directory)).may_be(|dir| {
                 let has_bytes = |side: &Name| dir.look(side).may_be(|stat| stat.size > 0);
-                self.side_files_of(dir, name).iter().any(has_bytes)
+                side_files_of(dir, name).iter().any(has_bytes)
             })
     }
 
@@ -298,15 +294,12 @@ impl Engine {
 
     /// Who may read an entry in its new directory. A secret may have been protected only by a directory above it. So
     /// each of those, up to `source`, is compared with its counterpart. If one of the new ones shows more, or that is
-    /// unknown, only the owner may read the entry. Earlier levels keep the permissions.
+    /// unknown, only the owner may read the entry.
     pub(super) fn readers_of_copy(
         &self,
         way: &Homecoming,
         source: LocalId,
     ) -> Result<Readers, Fatal> {
-        if !self.untracks() {
-            return Ok(Readers::Same);
-        }
         let mut from = way.from;
         let mut to = way.to;
         while let Some((old, new)) = self.row(from)?.zip(self.row(to)?) {

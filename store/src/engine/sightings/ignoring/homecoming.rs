@@ -11,10 +11,8 @@
 //! secret, so its pin in the target is stored before the entry gets there. A *kept* directory is one that the log has
 //! deleted, and that stays on this disk for its ignored files.
 //!
-//! The cluster's *level* says which features all of its nodes have. Until it is raised, a node must act like the older
-//! versions, or hosts would treat the same change differently. `protects_ignored` holds from the level that brings
-//! pins, and `untracks` from the one that brings trails. `certainly_by` counts only real lines, while `by` also matches
-//! everything below an ignore file that is still being fetched.
+//! `certainly_by` counts only real lines, while `by` also matches everything below an ignore file that is still being
+//! fetched.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +20,7 @@ use pickbox_types::name::{Name, RelPath};
 use pickbox_types::record::{Body, Record};
 use pickbox_types::stat::Kind;
 
+use crate::engine::databases::side_files::side_files_of;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
@@ -269,8 +268,7 @@ impl Engine {
             || self.row_at(*to, name)?.is_some()
         {
             // The target's own entry stays. If that is the original of this one, the user has rolled a deployment back.
-            // The original then loses the trail that would let it be deleted. This needs no test of the level, since it
-            // does nothing where there are no trails.
+            // The original then loses the trail that would let it be deleted.
             self.sightings.ignoring.trails.roll_back(&there, entry, path);
             self.save_trails();
             return Ok(());
@@ -281,7 +279,7 @@ impl Engine {
         names.extend(self.side_files_to_follow(*from, &source, name)?);
         // A side file that is ignored itself has its own turn. Unless it has arrived by now, it goes with the database,
         // which would otherwise stay there alone if that turn fails.
-        for side_file in self.side_files_of(&source, name) {
+        for side_file in side_files_of(&source, name) {
             let has_arrived = target.look(&side_file).surely_exists();
             if !names.contains(&side_file) && !has_arrived {
                 self.pin_in_target(&side_file, *from, *to)?;
@@ -301,11 +299,8 @@ impl Engine {
                 Trail::Left(path, why.to_string())
             }
         };
-        // Earlier levels have no trails.
-        if self.untracks() {
-            self.sightings.ignoring.trails.insert(entry, trail);
-            self.save_trails();
-        }
+        self.sightings.ignoring.trails.insert(entry, trail);
+        self.save_trails();
         Ok(())
     }
 
@@ -591,11 +586,6 @@ impl Engine {
         name: &Name,
     ) -> Placing<()> {
         let Some((id, mut row)) = self.kept_at(parent, name)? else { return Ok(()) };
-        // Earlier levels have no pins, so the files could lose their rule by the rename. The other directory then waits
-        // until a person has made room.
-        if !self.protects_ignored() {
-            return Ok(());
-        }
         let ending = format!(".kept-{}", id.get());
         let aside = Name::new([name.as_bytes(), ending.as_bytes()].concat());
         // The name may be too long with the ending.

@@ -38,10 +38,8 @@ impl Engine {
         let Some(base) = &row.base else { return Ok(IgnoreState::Untracked) };
         let Some(record) = self.index.record(base.id)? else {
             // Rules that are still being fetched may turn out not to ignore it, and then the log has deleted it.
-            // Without its row, the file would be sent again as a new one. At earlier levels the record can only have
-            // gone by a real deletion, which the row must remember for the same reason.
-            let has_left = self.untracks() && rule.is_known();
-            return Ok(if has_left { IgnoreState::Untracked } else { IgnoreState::Dormant });
+            // Without its row, the file would be sent again as a new one.
+            return Ok(if rule.is_known() { IgnoreState::Untracked } else { IgnoreState::Dormant });
         };
         if self.is_hidden(base.id, &record)? {
             return Ok(IgnoreState::Dormant);

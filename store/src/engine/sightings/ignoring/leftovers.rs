@@ -99,7 +99,7 @@ impl Engine {
 
     /// Removes a dead socket that has the name of a file of the log, and returns whether there was one. `error` is why
     /// that file could not be placed. The socket would block it for good. One that cannot be tested may be in use, and
-    /// stays. So does any at a level before `Level::RULES`, where all nodes behave as version 0.2.0.
+    /// stays.
     pub(in crate::engine) fn remove_dead_socket(
         &mut self,
         error: &FolderError,
@@ -107,10 +107,8 @@ impl Engine {
         name: &Name,
     ) -> bool {
         // RACE: a server that binds the name anew between the test and the removal loses its socket. Only `Exists` says
-        // that something has the name. `protects_ignored` is the test for the cluster's level, which says what all of
-        // its nodes can do.
+        // that something has the name.
         matches!(error, FolderError::Exists(_))
-            && self.protects_ignored()
             && self.dir(parent).is_ok_and(|dir| {
                 dir.socket_state(name) == Some(SocketState::Dead) && dir.unlink(name).is_ok()
             })

@@ -8,10 +8,8 @@
 //!
 //! An *adoption* is the comparison of an existing folder with the log, when a host joins with files.
 //!
-//! The cluster's *level* says which features all of its nodes have. Until it is raised, a node must act like the older
-//! versions, or hosts would treat the same change differently. `protects_ignored` holds from the level that brings
-//! pins. `certainly_by` counts only real lines, while `by` also matches everything below an ignore file that is still
-//! being fetched.
+//! `certainly_by` counts only real lines, while `by` also matches everything below an ignore file that is still being
+//! fetched.
 
 use std::sync::Arc;
 
@@ -172,10 +170,9 @@ impl Engine {
             return Ok(Suspicion::None);
         };
         let is_directory = kind == Kind::Directory;
-        // These need no pin: the cluster's level has none yet, the path is Pickbox's own, or it is ignored anyway.
-        // `Ignored` only keeps the search from entering them. At a level without pins they are still replicated.
-        if !self.protects_ignored()
-            || is_own(path)
+        // These need no pin: the path is Pickbox's own, or it is ignored anyway. `Ignored` only keeps the search from
+        // entering them.
+        if is_own(path)
             // The work files of package managers are ignored without a line. But a name of rpm is ignored only for a
             // while, so it may have needed a pin.
             || (rpm_digits(name.as_bytes()).is_none() && self.is_work_file(path, is_directory)?)

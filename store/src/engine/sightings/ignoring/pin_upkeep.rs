@@ -5,10 +5,8 @@
 //! former path of a moved directory, a *trail* says what became of one of its ignored entries, and a *gap* is a part of
 //! it that could not be searched yet.
 //!
-//! The cluster's *level* says which features all of its nodes have. Until it is raised, a node must act like the older
-//! versions, or hosts would treat the same change differently. `protects_ignored` holds from the level that brings
-//! pins, and `untracks` from the one that brings the rule `unignore`. `certainly_by` counts only real lines, while `by`
-//! also matches everything below an ignore file that is still being fetched.
+//! `certainly_by` counts only real lines, while `by` also matches everything below an ignore file that is still being
+//! fetched.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +14,6 @@ use std::sync::Arc;
 use pickbox_fs::Found;
 use pickbox_support::terminal::shell_word;
 use pickbox_types::ignored::line_for;
-use pickbox_types::level::Level;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::rules::{Assignment, Unignoring};
 
@@ -44,11 +41,6 @@ const CHECK_MS: u64 = 2_000;
 const NAMED_MAX: usize = 10;
 
 impl Engine {
-    /// Whether ignored files are protected from changes above them. Before that level, all nodes behave as 0.2.0.
-    pub(in crate::engine) fn protects_ignored(&self) -> bool {
-        self.index.level() >= Level::RULES
-    }
-
     /// Reads the pins. If they cannot be read, or are missing although they were stored, it notes their loss.
     pub(super) fn load_pins(&mut self) -> Result<(), Fatal> {
         let state = self.disk.state.dir()?;
@@ -188,10 +180,9 @@ impl Engine {
             && self.key_of(parent)?.is_some_and(|key| pins.get(key, name).is_some()))
     }
 
-    /// Whether no rule matches a path that is ignored on this disk, for `pickbox why`. It is false before
-    /// `Level::UNTRACK`, because older nodes do not know that answer.
+    /// Whether no rule matches a path that is ignored on this disk, for `pickbox why`.
     pub(in crate::engine) fn is_only_pinned(&self, path: &RelPath, is_directory: bool) -> bool {
-        self.untracks() && self.sightings.ignoring.here.by(path, is_directory).is_none()
+        self.sightings.ignoring.here.by(path, is_directory).is_none()
     }
 
     /// Adds the pins to the rules by path, and sends both to the watcher if they changed.
@@ -418,11 +409,11 @@ impl Engine {
             .clone()
             .take(NAMED_MAX)
             .map(|(path, rule)| {
-                // Earlier levels have no rule `unignore`, and no line can express some names.
-let release = match line_for(path) {
-Some(line) if self.untracks() => format!("run `pickbox rule set {} unignore=always`", shell_word(line)),
-_ => "turn that line into a comment afterwards".to_owned(),
-};
+                // No line can express some names.
+                let release = match line_for(path) {
+                    Some(line) => format!("run `pickbox rule set {} unignore=always`", shell_word(line)),
+                    None => "turn that line into a comment afterwards".to_owned(),
+                };
                 let why = if rule.is_presumed() {
                     format!("it may have been ignored by {rule}")
                 } else {

@@ -5,9 +5,7 @@
 //! that without anybody thinking of the rules, and a secret that has spread cannot be recalled. The rule `unignore`
 //! decides otherwise.
 //!
-//! The cluster's *level* says which features all of its nodes have. Until it is raised, a node must act like the older
-//! versions, or hosts would treat the same change differently. `protects_ignored` holds from the level that brings
-//! pins, and `untracks` from `Level::UNTRACK` on.
+//! An entry of an old level, which a start may still apply, keeps the meaning that it had then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,6 +14,7 @@ use pickbox_fs::FolderError;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::history_rows::HistoryFilter;
 use pickbox_types::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, is_ignore_file};
+use pickbox_types::level::Level;
 use pickbox_types::name::Name;
 use pickbox_types::op::{Change, Op};
 use pickbox_types::record::{Body, FileId};
@@ -46,7 +45,7 @@ impl Engine {
         // forgets it when a new file takes the name.
         let was_deleted = is_gone || self.sightings.ignoring.deleted.contains(&id);
         let base = row.base.as_ref()?;
-        if !was_deleted || !self.protects_ignored() {
+        if !was_deleted {
             return None;
         }
         Some(Op::KeepIgnored { id: base.id })
@@ -74,7 +73,7 @@ impl Engine {
         // is judged by its contents too. Taking back a line that was just added therefore counts as a restore. Its
         // files stay pinned and are reported, until the admin sets `unignore=always`. The exception is `size == 0`: a
         // user who empties the file means to end all its rules, even if it was empty once before.
-        let may_be_backup = is_by_client || (self.untracks() && size > 0);
+        let may_be_backup = is_by_client || (self.index.level() >= Level::UNTRACK && size > 0);
         // An editor never sets the time back, but tools that restore files do.
         let is_older = after.attributes.mtime < before.attributes.mtime;
         let is_restored = is_older || (may_be_backup && self.is_former_version(content)?);
@@ -105,9 +104,6 @@ impl Engine {
 
     /// Pins what the ignore file in a directory ignores, if that file is about to be replaced by the log's.
     pub(in crate::engine) fn keep_rules_in(&mut self, id: LocalId) -> Result<(), Fatal> {
-        if !self.protects_ignored() {
-            return Ok(());
-        }
         let name = Name::made(IGNORE_FILE.to_owned());
         let read = self.dir(id).and_then(|dir| dir.read_small(&name, IGNORE_BYTES_MAX));
         // These two errors, a refusal and any other failure such as one of the disk, leave open what the file says. The
@@ -141,7 +137,8 @@ impl Engine {
         before: &Arc<Ignored>,
         edited: &BTreeSet<FileId>,
     ) -> Result<(), Fatal> {
-        if !self.protects_ignored() {
+        // Such an entry has released the files of its rules already.
+        if self.index.level() < Level::RULES {
             return Ok(());
         }
         let at = self.index.position().index;

@@ -21,10 +21,6 @@ impl Engine {
     pub(in crate::engine) fn unreleased(&self) -> Result<Vec<UnreleasedFiles>, Fatal> {
         let ignoring = &self.sightings.ignoring;
         let mut pinned = PinnedEntries::default();
-        // Earlier levels have no rule `unignore` to decide with.
-        if !self.untracks() {
-            return Ok(Vec::new());
-        }
         let lines = LazyCell::new(|| {
             let texts = ignoring.files.values().filter_map(|file| file.rules.decoded());
             texts

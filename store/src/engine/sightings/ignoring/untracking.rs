@@ -1,4 +1,4 @@
-//! Takes ignored paths out of the cluster's tree, from [`Level::UNTRACK`] on.
+//! Takes ignored paths out of the cluster's tree.
 //!
 //! Each node looks for records that the log's rules ignore, and proposes [`Op::Untrack`] for them until they are gone. So
 //! it does not matter how a record came to be ignored, or which node is down. The files stay on all disks, without rows.
@@ -7,8 +7,7 @@
 //! replicated files against them, and would send each one again that leaves the tree. So these rules take out only what
 //! is there when their file changes or a directory moves. Other records are *spared*: they stay, dormant.
 //!
-//! Such a rule is called *converted*. The cluster's *level* says which features all of its nodes have; below this one,
-//! some could not apply the operation. `certainly_by` counts only real lines, while `by` also matches everything below
+//! Such a rule is called *converted*. `certainly_by` counts only real lines, while `by` also matches everything below
 //! an ignore file that is still being fetched.
 
 use std::cmp::Reverse;
@@ -16,7 +15,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pickbox_types::ignored::Ignored;
-use pickbox_types::level::Level;
 use pickbox_types::name::RelPath;
 use pickbox_types::op::{Change, Op};
 use pickbox_types::record::{Body, FileId, Record};
@@ -24,6 +22,7 @@ use pickbox_types::record::{Body, FileId, Record};
 use crate::agreed::Touched;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
+use crate::index::last_place::Trace;
 use crate::placed::LocalId;
 
 /// Entries of a directory that are read at a time.
@@ -43,11 +42,6 @@ pub(super) struct Untracking {
 }
 
 impl Engine {
-    /// Whether the cluster's level lets ignored files leave the tree.
-    pub(super) fn untracks(&self) -> bool {
-        self.index.level() >= Level::UNTRACK
-    }
-
     /// The rules of the log, without the pins of this host. A pin ignores a name on one host only, so it must take
     /// nothing out of the tree.
     pub(in crate::engine) fn agreed_ignore_rules(&mut self) -> Result<Arc<Ignored>, Fatal> {
@@ -89,7 +83,7 @@ impl Engine {
     /// Queues a directory of the log to be searched for ignored records. Without any ignore file there are none, and
     /// reading all records below it is saved.
     pub(in crate::engine) fn search_for_ignored(&mut self, directory: FileId) {
-        if self.untracks() && !self.sightings.ignoring.files.is_empty() {
+        if !self.sightings.ignoring.files.is_empty() {
             self.sightings.ignoring.untracking.unsearched.insert(directory);
         }
     }
@@ -97,9 +91,9 @@ impl Engine {
     /// Notes that the entry which is being applied has moved a directory, or changed its ignore file.
     pub(super) fn note_rule_event(&mut self, directory: FileId) {
         // Entries that a start applies again (not `is_live`) do not count, or a restart would untrack the spared
-        // records. The other two tests are those of `search_for_ignored`. Only a search removes the note, so without
+        // records. The other test is that of `search_for_ignored`. Only a search removes the note, so without
         // one it would stay, and a later search would take it for a new event.
-        if self.is_live() && self.untracks() && !self.sightings.ignoring.files.is_empty() {
+        if self.is_live() && !self.sightings.ignoring.files.is_empty() {
             self.sightings.ignoring.untracking.changed.insert(directory);
         }
     }
@@ -238,9 +232,6 @@ impl Engine {
         change: &Change,
         touched: &[Touched],
     ) -> Result<(), Fatal> {
-        if !self.untracks() {
-            return Ok(());
-        }
         for touch in touched {
             match (&touch.before, &touch.after) {
                 (Some(last), None)
@@ -268,7 +259,10 @@ impl Engine {
             // other bytes by now.
             self.keep_last_version(&row, content, size);
         }
-        let is_in_place = self.file_of(row.parent)? == Some(last.parent) && row.name == last.name;
+        let path = touch.path.clone().unwrap_or_default();
+        let is_in_place = self.file_of(row.parent)? == Some(last.parent)
+            && row.name == last.name
+            && !self.has_missed_ignored_move(row.parent, &path)?;
         // A file at the record's place stays even if the rule has gone since. One elsewhere stays if it is ignored
         // there, since an ignored file is never removed.
         if !is_in_place && !self.is_ignored_row(id, &row)? {
@@ -277,12 +271,37 @@ impl Engine {
             return Ok(());
         }
         self.drop_rows_from(id)?;
-        let path = touch.path.clone().unwrap_or_default();
         if self.ignored_in_log(&path, last.body == Body::Directory)?.is_none() {
             // The rule has gone meanwhile, so it is a new file, which the watcher has to report again.
             self.ask_examine(row.parent, &row.name)?;
         }
         Ok(())
+    }
+
+    /// Whether the log has moved a directory above a file to an ignored path, and this disk has not followed yet. It never
+    /// will, since that directory leaves the tree too. A file that stayed would be sent again under its former path.
+    /// `directory` has the file on this disk, and `path` is the file's in the log.
+    fn has_missed_ignored_move(
+        &mut self,
+        directory: LocalId,
+        path: &RelPath,
+    ) -> Result<bool, Fatal> {
+        let (mut id, mut path) = (directory, path.clone());
+        while let Some((above, _)) = path.split()
+ && let Some((_, name)) = above.split()
+            && let Some(row) = self.row(id)?
+            && let Some(base) = &row.base
+            // A user who has moved the directory here may have taken it out of the ignored path on purpose.
+            && base.view.place == self.place_of(&row)?
+            && let Some(last) = self.index.last_place(&Trace::File(base.id))?
+        {
+            let has_other_parent = matches!(last.parent, Trace::File(parent) if Some(parent) != base.view.place.parent);
+            if name != row.name || has_other_parent {
+                return Ok(self.ignored_in_log(&above, true)?.is_some_and(|rule| rule.is_known()));
+            }
+            (id, path) = (row.parent, above);
+        }
+        Ok(false)
     }
 
     /// Drops a row and those below it. Their files stay. If the log has one of them elsewhere, `set_row` queues it to

@@ -9,7 +9,7 @@ use super::{mkdir, paths};
 
 /// A site with eight scripts and eight cached pages, closed by a flag. Node 1 holds more than four deletions.
 fn closed_site() -> Fleet {
-    let mut fleet = super::fleet();
+    let mut fleet = super::Fleet::new(3);
     fleet.kill(0);
     fleet.hosts[0].hold_rule = HoldRule::Above { files: 4, percent: 25 };
     fleet.start(0);

@@ -11,7 +11,7 @@ fn large(text: &str) -> String {
 }
 
 fn repository() -> Fleet {
-    let mut fleet = super::fleet();
+    let mut fleet = super::Fleet::new(3);
     set_rule(&mut fleet, "/repo", "order=strict");
     mkdir(&fleet, 0, "repo");
     share(&mut fleet, 0, "repo/app1", "small");

@@ -27,7 +27,7 @@ fn rename(fleet: &mut Fleet, at: usize, from: &str, to: &str) {
 }
 
 fn two_releases() -> Fleet {
-    let mut fleet = super::fleet();
+    let mut fleet = super::Fleet::new(3);
     mkdir(&fleet, 0, "site");
     mkdir(&fleet, 0, "new/cache");
     fleet.hosts[0].write("site/index", "old");
@@ -169,7 +169,7 @@ fn the_old_directory_stays_while_a_large_file_of_the_new_one_travels() {
 #[test]
 fn the_old_file_stays_for_as_long_as_its_large_successor_travels() {
     for (is_slow_out, is_kept) in [(true, true), (true, false), (false, true), (false, false)] {
-        let (mut fleet, large) = (super::fleet(), "large ".repeat(10_000));
+        let (mut fleet, large) = (super::Fleet::new(3), "large ".repeat(10_000));
         share(&mut fleet, 0, "data", "old");
         (fleet.has_slow_offers, fleet.loses_contents) = (is_slow_out, !is_slow_out);
         share(&mut fleet, 0, "new", &large);

@@ -37,7 +37,7 @@ fn assert_everywhere(fleet: &Fleet, expected: SystemTime) {
 }
 
 fn released() -> Fleet {
-    let mut fleet = super::fleet();
+    let mut fleet = super::Fleet::new(3);
     mkdir(&fleet, 0, RELEASE);
     fleet.hosts[0].write("releases/1/page", "one");
     set_time(&fleet, 0, old(1_000));
@@ -145,15 +145,4 @@ fn a_touch_while_the_daemon_is_stopped_is_replicated() {
     fleet.start(1);
     fleet.settle();
     assert_everywhere(&fleet, old(2_000));
-}
-
-#[test]
-fn a_former_level_has_no_times() {
-    let mut fleet = Fleet::new(2);
-    mkdir(&fleet, 0, RELEASE);
-    share(&mut fleet, 0, "releases/1/page", "one");
-    let entries = fleet.log_len();
-    touch(&mut fleet, 0, old(500));
-    assert_eq!(fleet.log_len(), entries);
-    assert_ne!(time(&fleet, 1), old(500));
 }

@@ -2,13 +2,13 @@
 
 use std::fs;
 
-use super::{BY_PATH, Fleet, Level, is_in_log, pair_at, rel, secrets, site_on};
+use super::{BY_PATH, Fleet, is_in_log, rel, secrets, site_on};
 
 /// A directory at the name of the draft makes each write of the pins fail.
 const DRAFT: &str = "ignored-paths.new";
 
 fn site() -> Fleet {
-    site_on(pair_at(Level::UNTRACK), BY_PATH)
+    site_on(Fleet::new(2), BY_PATH)
 }
 
 /// Renames the site on the first host, while the host `at` cannot write its pins.
@@ -70,7 +70,7 @@ fn a_host_goes_on_once_it_can_write_its_pins() {
 
 #[test]
 fn a_pin_whose_former_path_is_too_long_for_the_log_outlasts_a_restart() {
-    let mut fleet = site_on(pair_at(Level::UNTRACK), (super::TOP_RULES, "/site/**/key*\n"));
+    let mut fleet = site_on(Fleet::new(2), (super::TOP_RULES, "/site/**/key*\n"));
     let level = "d".repeat(250);
     let below = [level.as_str(); 15].join("/");
     let name = pickbox_types::name::Name::new("key".repeat(40)).unwrap();

@@ -7,15 +7,15 @@ use std::os::unix::fs::PermissionsExt;
 use pickbox_types::sqlite::example_database;
 
 use super::{
-    BY_NAME, BY_PATH, Fleet, KEY, Level, NESTED, Pace, TOP_RULES, give_keys, pair_at, run, secrets,
-    set_rule, site_on, top_names,
+    BY_NAME, BY_PATH, Fleet, KEY, NESTED, Pace, TOP_RULES, give_keys, run, secrets, set_rule,
+    site_on, top_names,
 };
 
 const SWAP: [&str; 3] = ["put new/config/shared", "mv site old", "mv new site"];
 const OLD_KEY: &str = "old/config/key";
 
 fn site(rules: (&str, &str)) -> Fleet {
-    site_on(pair_at(Level::UNTRACK), rules)
+    site_on(Fleet::new(2), rules)
 }
 
 fn says(fleet: &mut Fleet, at: usize, begin: &str) -> bool {
@@ -115,16 +115,6 @@ fn a_copy_is_closed_if_a_closed_directory_protected_the_original() {
             );
         }
     }
-}
-
-#[test]
-fn a_cluster_of_the_former_level_keeps_its_behaviour_by_a_rule() {
-    let mut fleet = super::site(BY_NAME);
-    (0..2).for_each(|at| fleet.put(at, Level::UNTRACK));
-    fleet.raise(0);
-    assert_eq!(fleet.hosts[1].engine().index.level(), Level::UNTRACK);
-    run(&mut fleet, Pace::StepByStep, &["mv site old", "put site/index"]);
-    assert_eq!(secrets(&mut fleet, 1), [KEY]);
 }
 
 #[test]

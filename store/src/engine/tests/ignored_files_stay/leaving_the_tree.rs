@@ -5,12 +5,12 @@ use std::time::SystemTime;
 
 use pickbox_types::breaker::HoldRule;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::requests::{Answer, HeldFiles, HoldChoice, Query};
+use pickbox_types::requests::{Answer, HoldChoice, Query};
 use pickbox_types::why::Reason;
 
 use super::{
-    BY_NAME, BY_PATH, Fleet, KEY, Level, NESTED, Pace, TOP_RULES, give_keys, is_in_log, pair,
-    pair_at, rel, run, secrets, set_rule, share, site_on,
+    BY_NAME, BY_PATH, Fleet, KEY, NESTED, Pace, TOP_RULES, give_keys, is_in_log, rel, run, secrets,
+    set_rule, share, site_on,
 };
 
 fn with_logs(mut fleet: Fleet, count: usize) -> Fleet {
@@ -23,7 +23,7 @@ fn with_logs(mut fleet: Fleet, count: usize) -> Fleet {
 #[test]
 fn it_stays_on_a_host_that_was_away_however_that_catches_up() {
     for takes_state in [false, true] {
-        let (mut fleet, large) = (with_logs(pair_at(Level::UNTRACK), 1), "line ".repeat(10_000));
+        let (mut fleet, large) = (with_logs(Fleet::new(2), 1), "line ".repeat(10_000));
         share(&mut fleet, 0, "logs/large", &large);
         fleet.stop(1);
         share(&mut fleet, 0, TOP_RULES, "logs/\n");
@@ -48,21 +48,9 @@ fn it_stays_on_a_host_that_was_away_however_that_catches_up() {
 }
 
 #[test]
-fn an_upgrade_lists_such_files_and_then_removes_them() {
-    let mut fleet = with_logs(pair(), 2);
-    share(&mut fleet, 0, TOP_RULES, "logs/\n");
-    (0..2).for_each(|at| fleet.put(at, Level::UNTRACK));
-    let page = HeldFiles { paths: vec![rel("logs/0"), rel("logs/1")], more: false };
-    assert_eq!(fleet.ask(1, Query::IgnoredFiles { skip: 0 }), Answer::HeldFiles(page));
-    fleet.raise(0);
-    assert!(!is_in_log(&mut fleet, "logs"));
-    assert_eq!([0, 1].map(|at| fleet.hosts[at].read("logs/1")), ["line 1"; 2]);
-}
-
-#[test]
 fn a_rule_that_ignores_many_files_is_held_until_it_is_approved_or_exempt() {
     for way_out in ["approve", "reject", "exempt"] {
-        let mut fleet = with_logs(pair_at(Level::UNTRACK), 10);
+        let mut fleet = with_logs(Fleet::new(2), 10);
         share(&mut fleet, 0, TOP_RULES, "*.o\n");
         fleet.hosts[0].hold_rule = HoldRule::Above { files: 4, percent: 25 };
         for is_edited in [false, true] {
@@ -91,7 +79,7 @@ fn a_rule_that_ignores_many_files_is_held_until_it_is_approved_or_exempt() {
 fn losing_an_ignore_file_or_getting_an_older_one_releases_nothing() {
     for (rules, is_deleted) in [(BY_NAME, true), (BY_NAME, false), (NESTED, true), (NESTED, false)]
     {
-        let mut fleet = site_on(pair_at(Level::UNTRACK), rules);
+        let mut fleet = site_on(Fleet::new(2), rules);
         let file = fleet.hosts[0].path(rules.0);
         if is_deleted {
             fs::remove_file(file).unwrap();
@@ -107,7 +95,7 @@ fn losing_an_ignore_file_or_getting_an_older_one_releases_nothing() {
 
 #[test]
 fn ignore_files_that_are_written_one_after_another_count_together() {
-    let mut fleet = with_logs(pair_at(Level::UNTRACK), 9);
+    let mut fleet = with_logs(Fleet::new(2), 9);
     fleet.hosts[0].engine().deletions.held.rule = HoldRule::Above { files: 4, percent: 25 };
     share(&mut fleet, 0, TOP_RULES, "[0-2]\n");
     share(&mut fleet, 0, "logs/.pickboxignore", "[3-5]\n");
@@ -126,7 +114,7 @@ fn the_contents_of_an_ignore_file_and_the_rule_decide_what_is_released() {
     ] {
         // In the second case the rule covers only one file of an ignored directory.
         for ignoring in [BY_NAME, (TOP_RULES, "/site/own/\nkey\n")] {
-            let mut fleet = pair_at(Level::UNTRACK);
+            let mut fleet = Fleet::new(2);
             for earlier in ["", former] {
                 share(&mut fleet, 0, TOP_RULES, earlier);
             }
@@ -145,7 +133,7 @@ fn the_contents_of_an_ignore_file_and_the_rule_decide_what_is_released() {
 
 #[test]
 fn the_command_that_the_status_names_replicates_a_file_that_lost_its_line() {
-    let mut fleet = site_on(pair_at(Level::UNTRACK), BY_NAME);
+    let mut fleet = site_on(Fleet::new(2), BY_NAME);
     fs::remove_file(fleet.hosts[0].path(KEY)).unwrap();
     run(&mut fleet, Pace::StepByStep, &["rm .pickboxignore"]);
     let lines = fleet.hosts[1].engine().ignore_lines().unwrap();
@@ -160,7 +148,7 @@ fn the_command_that_the_status_names_replicates_a_file_that_lost_its_line() {
 #[test]
 fn a_rename_that_ignores_many_files_is_held_unless_it_replaces_a_directory() {
     for way_out in ["approve", "reject", "exempt", "back", "swap"] {
-        let mut fleet = with_logs(pair_at(Level::UNTRACK), 10);
+        let mut fleet = with_logs(Fleet::new(2), 10);
         share(&mut fleet, 0, TOP_RULES, "/site/[0-9]\n");
         if way_out == "swap" {
             run(&mut fleet, Pace::StepByStep, &["put site/index", "mv site old"]);
@@ -195,7 +183,7 @@ fn a_rename_that_ignores_many_files_is_held_unless_it_replaces_a_directory() {
 
 #[test]
 fn an_edit_releases_a_file_whose_directory_was_ignored_too() {
-    let mut fleet = site_on(pair_at(Level::UNTRACK), BY_PATH);
+    let mut fleet = site_on(Fleet::new(2), BY_PATH);
     fs::remove_file(fleet.hosts[1].path(KEY)).unwrap();
     run(&mut fleet, Pace::StepByStep, &["rm .pickboxignore"]);
     share(&mut fleet, 0, TOP_RULES, "config/\n");

@@ -5,12 +5,11 @@ use std::fs;
 use pickbox_types::observation::WatchRequest;
 
 use super::{
-    BY_PATH, Fleet, KEY, Level, Pace, TOP_RULES, is_in_log, pair_at, run, secrets, set_rule, share,
-    site_on,
+    BY_PATH, Fleet, KEY, Pace, TOP_RULES, is_in_log, run, secrets, set_rule, share, site_on,
 };
 
 fn site() -> Fleet {
-    site_on(pair_at(Level::UNTRACK), BY_PATH)
+    site_on(Fleet::new(2), BY_PATH)
 }
 
 #[test]

@@ -8,8 +8,7 @@ use std::time::Duration;
 use pickbox_types::problem_kind::ProblemKind;
 
 use super::{
-    BY_PATH, Fleet, KEY, Level, Pace, TOP_RULES, is_in_log, pair_at, rel, run, secrets, set_rule,
-    share, site_on,
+    BY_PATH, Fleet, KEY, Pace, TOP_RULES, is_in_log, rel, run, secrets, set_rule, share, site_on,
 };
 use crate::contents::ContentCommand;
 use crate::engine::sightings::ignoring::IgnoreRules;
@@ -20,7 +19,7 @@ const UNDECODABLE: &[u8] = b"\xff\xfek\0e\0y\0\n\0more\n";
 
 /// Two hosts whose keys only a pin keeps ignored.
 fn pinned() -> Fleet {
-    let mut fleet = site_on(pair_at(Level::UNTRACK), BY_PATH);
+    let mut fleet = site_on(Fleet::new(2), BY_PATH);
     run(&mut fleet, Pace::StepByStep, &["mv site www"]);
     fleet
 }
@@ -125,7 +124,7 @@ fn so_do_pins_that_are_damaged_unreadable_or_missing() {
 
 #[test]
 fn a_lost_index_withholds_only_what_a_rule_may_have_covered() {
-    let mut fleet = site_on(pair_at(Level::UNTRACK), BY_PATH);
+    let mut fleet = site_on(Fleet::new(2), BY_PATH);
     fleet.kill(1);
     let host = &fleet.hosts[1];
     fs::rename(host.path("site"), host.path("www")).unwrap();
@@ -140,7 +139,7 @@ fn a_lost_index_withholds_only_what_a_rule_may_have_covered() {
 #[test]
 fn a_kept_secret_stays_also_at_a_path_that_the_log_had_or_has() {
     for has_path in [false, true] {
-        let mut fleet = pair_at(Level::UNTRACK);
+        let mut fleet = Fleet::new(2);
         share(&mut fleet, 0, "key", "shared by mistake");
         share(&mut fleet, 0, TOP_RULES, "key\n");
         set_rule(&mut fleet, "key", "unignore=never");
@@ -161,7 +160,7 @@ fn a_kept_secret_stays_also_at_a_path_that_the_log_had_or_has() {
 
 #[test]
 fn an_undecodable_file_keeps_new_files_at_home_until_it_is_repaired() {
-    let mut fleet = pair_at(Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     share(&mut fleet, 0, "known", "one");
     fleet.hosts[0].write("key", "saved with the rules");
     save_rules(&mut fleet, UNDECODABLE);
@@ -180,7 +179,7 @@ fn an_undecodable_file_keeps_new_files_at_home_until_it_is_repaired() {
 
 #[test]
 fn the_loss_of_an_undecodable_file_releases_nothing() {
-    let mut fleet = site_on(pair_at(Level::UNTRACK), BY_PATH);
+    let mut fleet = site_on(Fleet::new(2), BY_PATH);
     save_rules(&mut fleet, UNDECODABLE);
     share(&mut fleet, 1, "made", "meanwhile");
     run(&mut fleet, Pace::StepByStep, &["rm .pickboxignore"]);
@@ -190,7 +189,7 @@ fn the_loss_of_an_undecodable_file_releases_nothing() {
 
 #[test]
 fn rules_in_utf_16_ignore_new_files_and_take_out_replicated_ones() {
-    let mut fleet = pair_at(Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     run(&mut fleet, Pace::StepByStep, &["put cache/old"]);
     save_rules(&mut fleet, &utf16("\u{feff}key\r\ncache/\r\n"));
     run(&mut fleet, Pace::Killed, &["put key"]);
@@ -201,7 +200,7 @@ fn rules_in_utf_16_ignore_new_files_and_take_out_replicated_ones() {
 /// A host of version 0.5.0 does not see the rule, and would send the file again each time.
 #[test]
 fn a_file_that_is_sent_against_such_rules_stays_in_the_tree_until_they_are_saved_as_utf_8() {
-    let mut fleet = pair_at(Level::UNTRACK);
+    let mut fleet = Fleet::new(2);
     save_rules(&mut fleet, &utf16("key\n"));
     // Until its next start, the first host knows no rules.
     fleet.hosts[0].engine().sightings.ignoring = IgnoreRules::default();

@@ -6,7 +6,6 @@ use std::time::Duration;
 use pickbox_supervisor::machine::{Time, WRITER_PATIENCE};
 use pickbox_types::cuts::STALE_CUT_MS;
 use pickbox_types::files::FileQuery;
-use pickbox_types::level::Level;
 use pickbox_types::past::PastQuery;
 use pickbox_types::requests::{Query, Scope};
 use pickbox_types::services::{ServiceAction, ServiceChange, ServiceRecord};
@@ -59,8 +58,7 @@ impl Site<'_> {
     /// Sometimes the service cannot be paused at first. Its cuts then begin on a paused host, whose daemon restarts before
     /// the first one. That cut must have the files that were never sent.
     pub(in crate::folder_sim::services) fn begin_without_cuts(&mut self) -> Result<(), String> {
-        let has_cuts = self.cuts.is_some() && self.world.log.state().level() >= Level::SERVICES;
-        if !has_cuts || !self.world.random.per_mille(150) {
+        if self.cuts.is_none() || !self.world.random.per_mille(150) {
             return Ok(());
         }
         self.managers.iter_mut().for_each(|it| it.pause_fault = Some(PauseFault::Unable));

@@ -49,8 +49,15 @@ fn opens(archive: &str, words: &AlertWords) {
     start(&mut sample, 1);
     answers_alone(&sample, &manifest);
     start(&mut sample, 3);
+    let is_old = sample.is_old(DB1);
+    if is_old {
+        start(&mut sample, 2);
+        sample.finish_upgrade(DB1);
+    }
     brings_others_up_to_date(&sample, &manifest);
-    start(&mut sample, 2);
+    if !is_old {
+        start(&mut sample, 2);
+    }
     alerts_go_on(&mut sample, words);
     reads_the_saved_setup(&sample);
     sample.end();

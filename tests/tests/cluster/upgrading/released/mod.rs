@@ -5,11 +5,13 @@ mod twelve;
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, UNIX_EPOCH};
 
 use pickbox_admin::StatusReport;
+use pickbox_store::agreed::level::OLDEST_LIVE;
 use pickbox_support::clock;
 use pickbox_tests::cluster::hosts::{Network, are_wanted};
 use pickbox_tests::cluster::{
@@ -17,6 +19,7 @@ use pickbox_tests::cluster::{
 };
 use pickbox_tests::needs::lacks;
 use pickbox_types::content_id::ContentId;
+use pickbox_types::problem_kind::ProblemKind;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -127,7 +130,11 @@ impl Sample {
 
     /// Starts all. The files have other inode numbers than they had: that has to be accepted.
     fn start(&mut self) {
-        for number in 1..=3 {
+        self.start_nodes(1..=3);
+    }
+
+    fn start_nodes(&mut self, numbers: RangeInclusive<u16>) {
+        for number in numbers {
             let mut command = self.daemon(number, "data", &format!("node{number}"));
             command.args((number <= self.named).then(|| format!("--host=web{number}.test")));
             for kind in ["state", "work"] {
@@ -137,6 +144,36 @@ impl Sample {
             }
             self.daemons.push(command.spawn().unwrap());
         }
+    }
+
+    /// Starts all, but node3 only after the others have refused to finish the upgrade without it.
+    fn start_with_late_member(&mut self) {
+        self.start_nodes(1..=2);
+        let is_refused =
+            |answer: String| answer.starts_with("ERROR blocked") && answer.contains("node3");
+        self.await_that(|| self.ask(1, "FINISH_UPGRADE").is_some_and(is_refused));
+        self.start_nodes(3..=3);
+    }
+
+    /// Whether the cluster of a node replicates nothing until its upgrade is finished.
+    fn is_old(&self, number: u16) -> bool {
+        let report = self.status(number).expect("a status");
+        let own = report.nodes.into_iter().find(|it| it.node_id == report.node_id);
+        own.and_then(|it| it.vitals).expect("its own state").rules.level < OLDEST_LIVE
+    }
+
+    /// Finishes the upgrade of an old cluster, as soon as all its members answer.
+    fn finish_upgrade(&self, number: u16) {
+        if !self.is_old(number) {
+            return;
+        }
+        let says_so = |it: StatusReport| {
+            it.reasons.iter().any(|it| it.kind == ProblemKind::UpgradeUnfinished)
+                && it.unready().is_some_and(|why| why.contains("finish-upgrade"))
+        };
+        self.await_that(|| self.status(number).is_some_and(says_so));
+        let line = format!("finish-upgrade --addr 127.0.0.1:{}", 9000 + number);
+        self.await_that(|| self.tool(&line).output().unwrap().status.success());
     }
 
     /// Starts a node of the second cluster. Its ports and its log have a number that is higher by ten.
@@ -189,7 +226,7 @@ impl Sample {
             std::thread::sleep(Duration::from_millis(number * 37));
             self.end();
         }
-        self.start();
+        self.start_with_late_member();
     }
 
     /// Waits until all nodes know a leader and have applied the same entries, and `is_so` holds for each.
@@ -239,17 +276,50 @@ fn what_the_first_release_stored_opens_whole() {
     let before = without_ignored(read_tree(&sample.folder(1)));
     assert!(before.len() > 60, "{before:?}");
     sample.start_after_kills();
-    let reports = sample.await_all(|_, report| report.pending == 0);
-    assert!(reports.iter().all(|report| report.root_digest == FIRST_DIGEST), "{reports:#?}");
+    sample.await_all(|_, report| report.root_digest == FIRST_DIGEST);
+    fs::write(sample.folder(3).join("unsent"), "edit").unwrap();
+    sample.finish_upgrade(1);
+    let has_edit = |number| sample.folder(number).join("unsent").exists();
+    let reports = sample.await_all(|number, report| report.pending == 0 && has_edit(number));
     assert_eq!(reports[0].conflicts, 1);
     for number in 1..=3 {
-        assert_eq!(without_ignored(read_tree(&sample.folder(number))), before, "node{number}");
+        let mut tree = without_ignored(read_tree(&sample.folder(number)));
+        tree.remove(b"unsent".as_slice());
+        assert_eq!(tree, before, "node{number}");
     }
     // Former versions are history for 30 days.
     let versions = sample.ask(1, "LOG docs/note00.txt").unwrap();
     assert!(versions.contains(r#""index":28,"change":"write","node_id":"node3""#), "{versions}");
     sample.end();
     let _ = fs::remove_dir_all(&sample.root);
+}
+
+/// `member remove` and `recover` work before the upgrade is finished.
+#[test]
+#[ignore = "make test-cluster"]
+fn an_old_cluster_goes_on_without_its_lost_members() {
+    if !are_wanted() || lacks(&["xz"]) {
+        return;
+    }
+    for survivors in [2, 1] {
+        let mut network = Network::new();
+        let mut sample = Sample::new(network.add_host(), "9fa7bc2.tar.gz");
+        if survivors == 1 {
+            sample.run("recover --force-new-cluster --state-dir /mnt/data/.node1.pickbox", 0);
+        }
+        sample.start_nodes(1..=survivors);
+        let is_up = |it: StatusReport| it.leader_id.is_some() && it.root_digest == FIRST_DIGEST;
+        sample.await_that(|| sample.status(1).is_some_and(is_up));
+        if survivors == 2 {
+            sample.run("member remove node3", 0);
+        }
+        fs::write(sample.folder(1).join("unsent"), "edit").unwrap();
+        sample.finish_upgrade(1);
+        sample.run("sync", 0);
+        assert!(!sample.json(survivors, "STAT unsent")["entry"].is_null());
+        sample.end();
+        let _ = fs::remove_dir_all(&sample.root);
+    }
 }
 
 /// In this sample node1 was killed after its last checkpoint, and node3 is paused, behind, and has edits that it never
@@ -268,9 +338,10 @@ fn what_the_second_release_stored_opens_whole() {
         wanted.values().any(|entry| entry.attached.len() > 2),
         "no ACL or attribute: {wanted:?}"
     );
-    sample.start();
+    sample.start_with_late_member();
     let reports = sample.await_all(|_, report| report.root_digest == SECOND_DIGEST);
     assert_eq!(reports[0].conflicts, 1);
+    sample.finish_upgrade(1);
     sample.await_all(|number, report| {
         number != 3 || report.alarms.iter().any(|alarm| alarm.contains("a new kernel"))
     });
@@ -301,8 +372,8 @@ fn a_snapshot_keeps_the_small_files_of_the_second_release() {
     sample.start();
     sample.await_all(|_, report| report.root_digest == SECOND_DIGEST);
     assert!(sample.ask(3, "RESUME").unwrap().starts_with("OK"));
+    sample.finish_upgrade(1);
     sample.await_all(|_, report| report.pending == 0);
-    sample.run("finish-upgrade", 0);
     sample.run("snapshot create before", 0);
     let is_kept = |line: &str| line.starts_with("before") && line.contains("3/3");
     sample.await_all(|_, _| {
@@ -414,19 +485,26 @@ fn keeps_records_and_cuts(archive: &str) {
     sample.await_that(|| sample.ask(12, "LOCAL STAT live").is_some_and(|it| it.starts_with("OK")));
     let services = sample.json(12, "SERVICE LIST local");
     assert!(includes(&services, &manifest["services"]), "{services}");
-    // The two releases answered this line differently. Each gets its own answer in the way that its clients ask.
-    let snapshots = match manifest["snapshots"].get("pins") {
-        Some(_) => sample.json(12, "LOCAL SNAPSHOT LIST"),
-        None => sample.json(12, "SESSION\nLOCAL SNAPSHOT LIST"),
-    };
+    let mut snapshots = sample.json(12, "LOCAL SNAPSHOT LIST");
+    // 0.5.0 gave a pin the kind `held`. Later releases name it in `pins`.
+    if manifest["snapshots"].get("pins").is_none() {
+        let pins = snapshots["pins"].as_array().unwrap().clone();
+        let all = snapshots["snapshots"].as_array_mut().unwrap();
+        all.iter_mut()
+            .filter(|it| pins.contains(&it["name"]))
+            .for_each(|it| it["kind"] = "held".into());
+    }
     assert!(includes(&snapshots, &manifest["snapshots"]), "{snapshots}");
     assert!(!sample.has_files("ten/web3/live", &manifest["last_cut"]));
     sample.start_web(3);
     sample.await_that(|| {
-        let is_there = |it: StatusReport| manifest["root_digest"] == it.root_digest;
-        sample.status(13).is_some_and(is_there)
-            && sample.has_files("ten/web3/live", &manifest["last_cut"])
+        sample.status(13).is_some_and(|it| manifest["root_digest"] == it.root_digest)
     });
+    if sample.is_old(13) {
+        sample.start_web(1);
+        sample.finish_upgrade(13);
+    }
+    sample.await_that(|| sample.has_files("ten/web3/live", &manifest["last_cut"]));
     let pin = manifest["pin"].as_str().unwrap();
     sample.run(&format!("export shop --at @{pin} --to pinned --addr 127.0.0.1:9013"), 0);
     assert!(sample.has_files("pinned", &manifest["pinned"]));
@@ -469,8 +547,9 @@ fn opens_as_in_its_manifest(sample: &mut Sample) {
     let tree = |path: &str| read_whole_tree(&root.join(path));
     let before = ["data/node1", "data/node3"].map(tree);
     sample.named = 2;
-    sample.start();
+    sample.start_with_late_member();
     sample.await_all(|_, report| manifest["root_digest"] == report.root_digest);
+    sample.finish_upgrade(1);
     sample.run("wait", 0);
     assert_eq!(["data/node1", "data/node3"].map(tree), before);
     for (line, name) in [("RULE LIST json", "rules"), ("MEMBERS json", "members")] {
