@@ -27,7 +27,8 @@ fn move_out(fleet: &mut Fleet, doubt: Hint) {
     report(fleet, "public", Hint::MOVED_HERE.with(Hint::PAIRED).with(doubt));
     // A rename waits a moment for a second one, with which it would be a swap.
     fleet.pass(0, 100);
-    fleet.pass(0, 100);
+    // The move is judged again only after the proposal that is in flight.
+    step(fleet);
 }
 
 /// Commits and delivers entry by entry. The second host must never show the file in the open.
