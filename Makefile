@@ -113,7 +113,7 @@ pre-commit: ## check before a commit, as the git hook does: formatting, lints an
 	$(MAKE) lint
 	cargo test -q -p pickbox-tests --test house
 
-ci: ## check before a push: `pre-commit`, `test`, the demo, and real daemons under faults; needs root, and about an hour
+ci: ## check before a push: `pre-commit`, `test`, the demo and `test-cluster`; needs root, and about an hour
 	.ci/run
 
 release-check: ## check before a release: `ci` and every other test, resumably (SHORT=1 for four hours, T=STEP); needs root, and a day
