@@ -1,6 +1,7 @@
 //! What a daemon tells its service manager (`sd_notify(3)`), with this test in its place.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
@@ -40,7 +41,13 @@ impl Managed {
     /// The next thing that it tells.
     fn next(&self) -> String {
         let mut bytes = [0; 4096];
-        let count = self.socket.recv(&mut bytes).unwrap();
+        // With a timeout on the socket, the kernel does not restart a call that a signal has interrupted.
+        let count = loop {
+            match self.socket.recv(&mut bytes) {
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                result => break result.unwrap(),
+            }
+        };
         String::from_utf8_lossy(bytes.get(..count).unwrap()).into_owned()
     }
 
